@@ -1,10 +1,9 @@
 //! Admission at the door: what a client is refused, given and told.
-mod serve;
 
+use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
 use hyper::header::WARNING;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";

@@ -1,8 +1,8 @@
 //! Server-side apply through its endpoints: what an applied document must say, who owns a Scale, what a client may say of owners.
-mod serve;
 
+use crate::serve;
+use crate::serve::{Reply, ask};
 use serde_json::{Value, json};
-use serve::{Reply, ask};
 
 const APPLY: [&str; 1] = ["Content-Type: application/apply-patch+yaml"];
 const MERGE: [&str; 1] = ["Content-Type: application/merge-patch+json"];

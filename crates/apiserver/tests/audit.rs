@@ -1,6 +1,7 @@
 //! What is remembered of requests: audit events by policy, notes in the log, counters.
-mod serve;
 
+use crate::serve;
+use crate::serve::{ask, ask_as};
 use api::audit::Policy;
 use apiserver::audit::sink::{Audit, Sink};
 use apiserver::identity::User;
@@ -8,7 +9,6 @@ use apiserver::room::Parts;
 use apiserver::server::ApiServer;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use serve::{ask, ask_as};
 use std::sync::{Arc, Mutex};
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! What kube-scheduler, kube-controller-manager, kubelet and kube-proxy ask when they join, by their own names: the bootstrap roles let
 //! them, and each request is answered as they expect. `components/requests.txt` is the table.
-mod serve;
 
+use crate::serve;
 use apiserver::identity::User;
 use apiserver::request::Request;
 use apiserver::server::ApiServer;

@@ -1,10 +1,9 @@
 //! What Kubernetes' own tests and its Go client do that no other test here does, step by step as they do it.
-mod serve;
 
+use crate::serve::{Reply, alone, ask, with_pod};
 use api::codec::protobuf::encode::Printer;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask, with_pod};
 
 const CM: &str = "/api/v1/namespaces/default/configmaps";
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";

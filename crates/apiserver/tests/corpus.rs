@@ -1,7 +1,6 @@
 //! What the fuzzer begins with, and what it has found and was mended, taken once by its target: without the fuzzer, in a second.
-#[path = "../../../fuzz/src/targets/mod.rs"]
-mod targets;
 
+use crate::targets;
 use std::path::Path;
 
 /// In debug builds, on a busy machine.

@@ -1,10 +1,9 @@
 //! Custom kinds as clients meet them: definitions refused and established, objects pruned, defaulted, validated and selected, versions
 //! side by side, names in conflict, and the end of a kind.
-mod serve;
 
+use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const BOATS: &str = "/apis/rutter.dev/v1/namespaces/default/boats";

@@ -1,9 +1,9 @@
 //! Discovery against the table of Kubernetes' own resources, in both its forms, and OpenAPI as it is served.
-mod serve;
 
+use crate::serve;
+use crate::serve::{alone, ask, ask_as};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{alone, ask, ask_as};
 use std::collections::BTreeMap;
 
 const VERBS: &str = "create,delete,deletecollection,get,list,patch,update,watch";

@@ -1,10 +1,9 @@
 //! Evictions and the budgets that allow them: what they cost, whom they spare, and that many at once spend nothing twice.
-mod serve;
 
+use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
 use futures::future::join_all;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const BUDGETS: &str = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";

@@ -1,10 +1,9 @@
 //! Flow schemas and priority levels as clients meet them: those of every cluster, their verbs, and the headers that tell a request's own.
-mod serve;
 
+use crate::serve::{Reply, alone, ask, ask_as};
 use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask, ask_as};
 
 const GROUP: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
 const MERGE: &str = "Content-Type: application/merge-patch+json";

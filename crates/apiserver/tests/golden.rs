@@ -1,11 +1,10 @@
 //! Recorded exchanges of a Kubernetes API server (1.28, one request after another), asked of ours. Everything is compared but what a
 //! cluster gives itself: uids, revisions, times, generated names. What still differs is listed with its reason, and only that.
-mod serve;
 
+use crate::serve::{Reply, alone, ask, ask_as};
 use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use serde_json::Value;
-use serve::{Reply, alone, ask, ask_as};
 use std::collections::BTreeMap;
 
 /// What differs, and why.

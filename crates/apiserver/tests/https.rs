@@ -1,12 +1,12 @@
 //! The doors: TLS, HTTP and WebSocket as strangers use them. Whatever they send, the server answers or hangs up, and goes on.
-mod serve;
 
+use crate::serve;
+use crate::serve::clock::with_clock;
 use apiserver::nodes::What;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use serve::clock::with_clock;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

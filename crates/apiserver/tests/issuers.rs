@@ -1,6 +1,6 @@
 //! Tokens that others know: an issuer of OpenID Connect and a webhook, each over HTTPS in this process.
-mod serve;
 
+use crate::serve::ask_as;
 use apiserver::authentication::chain::Trust;
 use apiserver::authentication::config;
 use apiserver::authentication::signer::Signer;
@@ -12,7 +12,6 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
-use serve::ask_as;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 

@@ -1,7 +1,7 @@
 //! Transcripts of stock kubectl against the server: each `$ ` line is run, what follows must be what it prints.
 //! `[..]` stands for any text within a line, a line `...` for any lines.
-mod serve;
 
+use crate::serve;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;

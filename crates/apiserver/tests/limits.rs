@@ -1,10 +1,10 @@
 //! Every limit of what a request may ask for: as much as it allows is taken, and one more is refused with a Status that says so.
 //! What a body as a whole may have is the transport's to count: `tests/https.rs`.
-mod serve;
 
+use crate::serve;
+use crate::serve::{alone, ask};
 use api::limits::JSON_DEPTH_MAX;
 use serde_json::{Value, json};
-use serve::{alone, ask};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const ONE: &str = "/api/v1/namespaces/default/configmaps/a";

@@ -1,9 +1,8 @@
 //! A write that changes nothing moves nothing: neither the object's revision nor the cluster's, whichever way it is written.
-mod serve;
 
+use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask};
 use std::path::Path;
 
 /// An object of every kind that the fuzzer begins with.

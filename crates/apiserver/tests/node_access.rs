@@ -1,10 +1,9 @@
 //! What a node may read and write over HTTPS: tables of the Node authorizer and of NodeRestriction, asked through the API.
-mod serve;
 
+use crate::serve::{Reply, alone, ask, ask_as};
 use apiserver::identity::{AGENT, NODES, User};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask, ask_as};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const NODE_PATH: &str = "/api/v1/nodes";

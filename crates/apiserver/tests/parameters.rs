@@ -1,10 +1,9 @@
 //! Every parameter that changes what a request means is honoured or refused. One table of requests that differ by a parameter, and
 //! what must come of it; and a list of all parameters that we tell clients of, each with its row or the reason why it has none.
-mod serve;
 
+use crate::serve::{Reply, alone, ask, with_pod};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask, with_pod};
 use std::collections::BTreeSet;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -1,6 +1,8 @@
 //! Reading the past: who may, what of it is shown, and that clients made for the present work there.
-mod serve;
 
+use crate::serve;
+use crate::serve::clock::with_clock;
+use crate::serve::{Reply, alone, ask, ask_as};
 use apiserver::identity::User;
 use apiserver::request::{Content, Pieces, Request};
 use apiserver::server::ApiServer;
@@ -8,8 +10,6 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};
-use serve::clock::with_clock;
-use serve::{Reply, alone, ask, ask_as};
 use std::time::Duration;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";

@@ -1,14 +1,13 @@
 //! What holds of any history: a watch from a revision and the list at it give the list now; pages joined are the whole list; the
 //! past is read as it was. Objects come and go with random labels, and are asked for by selectors that they enter and leave.
-mod serve;
 
+use crate::serve::{alone, ask};
 use apiserver::identity::User;
 use apiserver::request::{Content, Request};
 use apiserver::server::ApiServer;
 use futures::{FutureExt as _, StreamExt as _};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use serve::{alone, ask};
 use std::collections::BTreeMap;
 
 const MERGE: [&str; 1] = ["Content-Type: application/merge-patch+json"];

@@ -1,13 +1,12 @@
 //! Answers in protobuf: what Go clients ask for first, of every verb, read here by the numbers of the wire.
-mod serve;
 
+use crate::serve::{alone, ask, whole, with_pod};
 use api::codec::protobuf::parse;
 use apiserver::identity::User;
 use apiserver::request::Request;
 use apiserver::server::ApiServer;
 use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};
-use serve::{alone, ask, whole, with_pod};
 
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 /// As generated clients ask.

@@ -1,7 +1,7 @@
 //! Requests handed on to pods and answered for nodes, and ports carried over WebSocket channels: a node behind the server that runs small
 //! servers.
-mod serve;
 
+use crate::serve::{Reply, ask};
 use apiserver::nodes::{Nodes, PodStream, What};
 use apiserver::request::Duplex;
 use apiserver::room::Parts;
@@ -12,7 +12,6 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use serve::{Reply, ask};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt as _;

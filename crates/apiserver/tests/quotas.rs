@@ -1,10 +1,9 @@
 //! Quotas at the door: words, races, what a pod must say, and what a change costs.
-mod serve;
 
+use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
 use futures::future::join_all;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask};
 
 const ALL: &str = "/api/v1/namespaces/default";
 

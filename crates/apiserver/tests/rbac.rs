@@ -1,12 +1,11 @@
 //! Who may do what by roles and bindings, asked through the API without sockets; and the compiled form against a slow and obvious one.
-mod serve;
 
+use crate::serve::{Reply, alone, ask, ask_as};
 use api::attempt::Attempt;
 use apiserver::identity::User;
 use apiserver::rbac::policy::Policies;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask, ask_as};
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const REVIEWS: &str = "/apis/authorization.k8s.io/v1";

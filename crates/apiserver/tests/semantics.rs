@@ -1,8 +1,8 @@
 //! What Kubernetes promises of its verbs, asked of the server without sockets: tables of requests and what must come back.
-mod serve;
 
+use crate::serve;
+use crate::serve::{Reply, alone, ask};
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask};
 
 const CM: &str = "/api/v1/namespaces/default/configmaps";
 

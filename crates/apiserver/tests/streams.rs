@@ -1,7 +1,8 @@
 //! What leaves HTTP behind: exec over SPDY and over each WebSocket protocol, logs and watches as WebSockets. A node behind the server
 //! plays the commands.
-mod serve;
 
+use crate::serve;
+use crate::serve::ask;
 use apiserver::identity::User;
 use apiserver::nodes::{Nodes, PodStream, What};
 use apiserver::request::{Content, Duplex, Request};
@@ -12,7 +13,6 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};
-use serve::ask;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,10 +1,9 @@
 //! What the small subresources change and what they leave, and the two kinds that nobody keeps as they are shown: ComponentStatus,
 //! and autoscaling/v1.
-mod serve;
 
+use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 

@@ -1,6 +1,7 @@
 //! Tokens of service accounts from the request to the use: made, believed, bound to what they are bound to, and refused.
-mod serve;
 
+use crate::serve;
+use crate::serve::{Reply, alone, ask, ask_as};
 use apiserver::authentication::chain::Trust;
 use apiserver::authentication::claims::{Claims, Named};
 use apiserver::room::Parts;
@@ -8,7 +9,6 @@ use apiserver::server::ApiServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
-use serve::{Reply, alone, ask, ask_as};
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 const PODS: &str = "/api/v1/namespaces/default/pods";

@@ -1,6 +1,6 @@
 //! Watches beside what they say: frames that many share, the end of a kind, watchers that do not read, and the end of the server.
-mod serve;
 
+use crate::serve::{alone, ask};
 use apiserver::identity::User;
 use apiserver::request::{Content, Pieces, Request};
 use apiserver::server::ApiServer;
@@ -8,7 +8,6 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};
-use serve::{alone, ask};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! Yesterday's production under storms: a real cluster's log, taken from a stopped member, is where simulated clusters begin.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-mod cluster;
 
-use cluster::{Cluster, eventually, rutter, text};
+use crate::cluster::{Cluster, eventually, rutter, text};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Command, Output};

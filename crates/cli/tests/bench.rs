@@ -1,7 +1,6 @@
 //! Each kind of benchmark, small and short: it runs, and answers with the fields that its readers look for.
-mod cluster;
 
-use cluster::{Cluster, rutter, text};
+use crate::cluster::{Cluster, rutter, text};
 use serde_json::Value;
 use std::process::Command;
 

@@ -1,8 +1,8 @@
 //! kill -9 again and again, under sixteen writers and a watcher: nothing acknowledged is lost, nothing happens twice, no read is
 //! stale, the watcher sees each revision once and in order, and in the end members and replays agree.
-mod cluster;
 
-use cluster::{Cluster, eventually, marked, rutter, text};
+use crate::cluster;
+use crate::cluster::{Cluster, eventually, marked, rutter, text};
 use serde_json::Value;
 use std::process::Command;
 

@@ -1,9 +1,9 @@
 //! What a member does when its disk is full, turns read-only, or gives back something else than was written: it says so in one line,
 //! stops, and never serves what it does not know. The others go on, nothing that was acknowledged is lost, and it comes back or is replaced.
-mod cluster;
 
-use cluster::is_root;
-use cluster::members::{Members, replay, tool};
+use crate::cluster;
+use crate::cluster::is_root;
+use crate::cluster::members::{Members, replay, tool};
 use std::path::{Path, PathBuf};
 
 /// Writes until the member has ended; what was acknowledged meanwhile.

@@ -1,7 +1,6 @@
 //! Bad words at the door: a clear line with what to do next, the right exit code, and no panic.
-mod cluster;
 
-use cluster::{rutter, text};
+use crate::cluster::{rutter, text};
 use serde_json::Value;
 use std::process::{Command, Output};
 

@@ -1,9 +1,8 @@
 //! Stock helm, old and new, against a real cluster: install, upgrade, rollback, test, uninstall of a chart with hooks. The new one
 //! writes by server-side apply.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-mod cluster;
 
-use cluster::{Cluster, rutter, text};
+use crate::cluster::{Cluster, rutter, text};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 

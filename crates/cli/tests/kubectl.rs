@@ -1,7 +1,7 @@
 //! Stock kubectl, version by version, against a real cluster: each command of a working day, and what it must say.
-mod cluster;
 
-use cluster::{Cluster, kubectl_binary, text};
+use crate::cluster;
+use crate::cluster::{Cluster, kubectl_binary, text};
 use std::path::Path;
 
 /// A command line (split at spaces; `@` is replaced by the test's namespace) and what its output must hold; `!` first: it must fail.

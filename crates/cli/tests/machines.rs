@@ -1,7 +1,6 @@
 //! README's section on more machines, line by line as it stands there: each machine is an address of loopback with a directory of its own.
-mod cluster;
 
-use cluster::{eventually, rutter, text};
+use crate::cluster::{eventually, rutter, text};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

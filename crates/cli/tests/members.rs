@@ -1,8 +1,7 @@
 //! Members lost, replaced and removed in a running cluster: one command, or none where `rutter up` sees it by itself. Never a second
 //! cluster, nothing written is lost, and who was removed says so and stops.
-mod cluster;
 
-use cluster::{Cluster, agreed, eventually, rutter, text};
+use crate::cluster::{Cluster, agreed, eventually, rutter, text};
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Output};

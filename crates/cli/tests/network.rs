@@ -1,23 +1,12 @@
 //! One pod network over machines of their own: a member and nodes with the embedded runtime, each on a host of its own (a network namespace),
 //! as README starts them. Pods reach pods, Services and each other's machines across hosts, whoever runs, leaves or takes another's name.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-#[allow(dead_code, reason = "the operator's client, of which a part is used")]
-#[path = "../src/client.rs"]
-mod client;
-mod cluster;
-#[allow(dead_code, reason = "what the operator's client says; a part is used")]
-#[path = "../src/failure.rs"]
-mod failure;
-#[allow(dead_code, reason = "hosts that are cut off from each other; here none is")]
-#[path = "hosts/ground.rs"]
-mod ground;
-#[allow(dead_code, reason = "what the operator's client reads; a part is used")]
-#[path = "../src/kubeconfig.rs"]
-mod kubeconfig;
 
-use cluster::{eventually, rutter, text};
-use ground::Ground;
-use ground::place::{Place, must};
+use crate::client;
+use crate::cluster::{eventually, rutter, text};
+use crate::hosts::ground::Ground;
+use crate::hosts::ground::place::{Place, must};
+use crate::kubeconfig;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

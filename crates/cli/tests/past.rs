@@ -1,7 +1,6 @@
 //! `rutter asof` with stock kubectl on a real cluster: what each command says of a moment before everything was deleted.
-mod cluster;
 
-use cluster::{Cluster, any_kubectl, rutter, text};
+use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use std::process::{Command, Output};
 
 /// The client's command line, the exit code, and what the output must hold.

@@ -1,9 +1,8 @@
 //! kill -9 of processes of every kind, by chance and at moments of chance, while stock kubectl writes: what was acknowledged is there,
 //! nothing was done twice, and in the end the members and the replays of what they left agree.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-mod cluster;
 
-use cluster::{Cluster, agreed, any_kubectl, eventually, text};
+use crate::cluster::{Cluster, agreed, any_kubectl, eventually, text};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::path::PathBuf;

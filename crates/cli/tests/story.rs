@@ -1,8 +1,7 @@
 //! The story of a user: what README tells to do, done on a real cluster; then the leader is killed, and nothing is lost.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-mod cluster;
 
-use cluster::{Cluster, agreed, any_kubectl, eventually, is_root, rutter, text};
+use crate::cluster::{Cluster, agreed, any_kubectl, eventually, is_root, rutter, text};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 

@@ -1,10 +1,9 @@
 //! Bad input at the doors of members that run: wrong tokens, names, addresses and directories, another cluster's words, bytes that mean
 //! nothing. A clear line each, the right exit code, no panic; and whoever is right is served as before.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-mod cluster;
 
-use cluster::members::Members;
-use cluster::{rutter, text};
+use crate::cluster::members::Members;
+use crate::cluster::{rutter, text};
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 use std::path::Path;

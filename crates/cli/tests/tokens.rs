@@ -1,9 +1,8 @@
 //! Tokens on a real cluster: a pod asks the API with the one in its volume, as an in-cluster client does; a person with one of `kubectl
 //! create token`; and both end with what they are bound to.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-mod cluster;
 
-use cluster::{Cluster, any_kubectl, eventually, is_root, text};
+use crate::cluster::{Cluster, any_kubectl, eventually, is_root, text};
 use serde_json::Value;
 use std::process::Command;
 

@@ -1,9 +1,8 @@
 //! A member whose state differs from the others' stops, says so, and does not serve again when it is started again.
-mod net;
 
+use crate::net::{Network, Setup, done, leader, put};
 use api::command::Condition;
 use consensus::{Careless, Health, Member, StartError, Tuning};
-use net::{Network, Setup, done, leader, put};
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 

@@ -1,10 +1,9 @@
 //! Three members in one process: agreement, forwarding, retries, kills, partitions, restarts, membership, bad bytes.
-mod net;
 
+use crate::net::{Network, done, leader, put};
 use api::command::{Condition, Outcome, Refusal};
 use bytes::Bytes;
 use consensus::{Health, Member, SubmitError};
-use net::{Network, done, leader, put};
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 use store::watch::Interest;

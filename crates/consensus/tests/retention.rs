@@ -1,11 +1,10 @@
 //! The past that is not kept goes, and nothing else: reads in retention, restarts, joins and replays stay right. And checkpoints may
 //! fail or be lost.
-mod net;
 
+use crate::net::{Network, Setup, done, put};
 use api::command::Condition;
 use api::revision::Revision;
 use consensus::{CheckpointStore, Health, Keep, Kept, Member, Tuning};
-use net::{Network, Setup, done, put};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,6 @@
 //! Scenarios of service accounts: namespaces have one, pods run as one that is there, Secrets with tokens go with it.
-mod cluster;
 
-use cluster::{Cluster, condition, replica_set};
+use crate::cluster::{Cluster, condition, replica_set};
 use serde_json::{Value, json};
 
 const ACCOUNTS: &str = "serviceaccounts";

@@ -1,7 +1,6 @@
 //! What controllers make passes admission as what clients make does: it is completed, and what is refused is told and tried again.
-mod cluster;
 
-use cluster::Cluster;
+use crate::cluster::Cluster;
 use serde_json::{Value, json};
 
 fn set(name: &str, container: Value) -> Value {

@@ -1,7 +1,6 @@
 //! Scenarios of the cluster's name server: its Service is there, and its endpoints are the nodes unless somebody runs another.
-mod cluster;
 
-use cluster::{Cluster, node};
+use crate::cluster::{Cluster, node};
 use serde_json::{Value, json};
 
 const SLICES: &str = "endpointslices.discovery.k8s.io";

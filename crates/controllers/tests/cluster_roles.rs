@@ -1,8 +1,7 @@
 //! Scenarios of aggregated ClusterRoles: their rules follow those that they select, through others that aggregate too.
-mod cluster;
 
+use crate::cluster::Cluster;
 use api::access::CLUSTER_ROLES;
-use cluster::Cluster;
 use serde_json::{Value, json};
 
 fn rule(verb: &str) -> Value {

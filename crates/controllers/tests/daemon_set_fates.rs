@@ -1,8 +1,7 @@
 //! Whatever becomes of nodes and pods, a DaemonSet comes to rest with one pod on each node that shall have one, and finishes its updates.
-mod cluster;
 
-use cluster::daemons::*;
-use cluster::{Cluster, node};
+use crate::cluster::daemons::*;
+use crate::cluster::{Cluster, node};
 use proptest::prelude::*;
 use serde_json::json;
 

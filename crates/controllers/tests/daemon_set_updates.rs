@@ -1,8 +1,7 @@
 //! Scenarios of DaemonSets whose template changes: which pods are replaced when, and the revisions that are kept.
-mod cluster;
 
-use cluster::daemons::*;
-use cluster::{Cluster, daemon_set};
+use crate::cluster::daemons::*;
+use crate::cluster::{Cluster, daemon_set};
 use serde_json::{Value, json};
 
 /// What is there after each turn of the deciders, with a turn of the kubelet between, until nothing changes any more.

@@ -1,8 +1,8 @@
 //! Scenarios of DaemonSets: on which nodes there is a pod, which pods come and go, and what the set says of it.
-mod cluster;
 
-use cluster::daemons::*;
-use cluster::{Cluster, daemon_set, node, pod, replica_set};
+use crate::cluster;
+use crate::cluster::daemons::*;
+use crate::cluster::{Cluster, daemon_set, node, pod, replica_set};
 use serde_json::{Value, json};
 
 #[test]

@@ -1,7 +1,6 @@
 //! Scenarios of PodDisruptionBudgets: what is counted, from when on, and what cannot be counted.
-mod cluster;
 
-use cluster::{Cluster, condition, deployment, pod, replica_set};
+use crate::cluster::{Cluster, condition, deployment, pod, replica_set};
 use serde_json::{Value, json};
 
 const BUDGETS: &str = "poddisruptionbudgets.policy";

@@ -1,7 +1,7 @@
 //! Scenarios of Endpoints: those of Services with selectors, those made by hand, and the Leases of nodes.
-mod cluster;
 
-use cluster::{Cluster, pod, replica_set};
+use crate::cluster;
+use crate::cluster::{Cluster, pod, replica_set};
 use serde_json::{Value, json};
 
 const SLICES: &str = "endpointslices.discovery.k8s.io";

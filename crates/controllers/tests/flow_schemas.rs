@@ -1,8 +1,7 @@
 //! Scenarios of FlowSchemas: they say whether their level is there, as it comes and goes.
-mod cluster;
 
+use crate::cluster::Cluster;
 use api::flow::{LEVELS, SCHEMAS};
-use cluster::Cluster;
 use serde_json::json;
 
 #[test]

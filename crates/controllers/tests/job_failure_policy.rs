@@ -1,8 +1,9 @@
 //! Scenarios of Jobs that say what the failure of a pod means to them.
-mod cluster;
 
-use cluster::jobs::{TRACKING, active, at_index, begun, counts, end, exit, held, indexes, message, name, told, w};
-use cluster::{Cluster, condition, node};
+use crate::cluster::jobs::{
+    TRACKING, active, at_index, begun, counts, end, exit, held, indexes, message, name, told, w,
+};
+use crate::cluster::{Cluster, condition, node};
 use serde_json::{Value, json};
 
 fn codes(action: &str, values: Value) -> Value {

@@ -1,8 +1,7 @@
 //! Whatever becomes of its pods, a Job with limits and policies comes to an end, and has counted each pod once.
-mod cluster;
 
-use cluster::jobs::{TRACKING, active, begun, counts, end, exit, held, name, w};
-use cluster::{Cluster, condition};
+use crate::cluster::jobs::{TRACKING, active, begun, counts, end, exit, held, name, w};
+use crate::cluster::{Cluster, condition};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

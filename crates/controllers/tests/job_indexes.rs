@@ -1,8 +1,9 @@
 //! Scenarios of Jobs whose indexes fail each by itself, or that have succeeded when some of their indexes have.
-mod cluster;
 
-use cluster::jobs::{JOBS, TRACKING, active, at_index, begun, counts, exit, held, indexes, message, name, told, w};
-use cluster::{Cluster, condition};
+use crate::cluster::jobs::{
+    JOBS, TRACKING, active, at_index, begun, counts, exit, held, indexes, message, name, told, w,
+};
+use crate::cluster::{Cluster, condition};
 use serde_json::{Value, json};
 
 /// An Indexed Job with a limit of failures for each index.

@@ -1,8 +1,8 @@
 //! Scenarios of Jobs: to the end of their work, with pods that fail, are deleted, suspended, late.
-mod cluster;
 
-use cluster::jobs::{JOBS, TRACKING, active, begun, counts, end, end_all, held, indexes, job, name, told, w};
-use cluster::{Cluster, condition};
+use crate::cluster;
+use crate::cluster::jobs::{JOBS, TRACKING, active, begun, counts, end, end_all, held, indexes, job, name, told, w};
+use crate::cluster::{Cluster, condition};
 use serde_json::{Value, json};
 
 #[test]

@@ -1,8 +1,7 @@
 //! Scenarios of what is born and what goes: namespaces, owners and what they own, lost nodes, old Events.
-mod cluster;
 
+use crate::cluster::{Cluster, condition, deployment, namespace, node, pod, replica_set};
 use api::key::Key;
-use cluster::{Cluster, condition, deployment, namespace, node, pod, replica_set};
 use serde_json::{Value, json};
 
 const DEPLOYMENTS: &str = "deployments.apps";

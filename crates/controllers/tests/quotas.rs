@@ -1,7 +1,6 @@
 //! Scenarios of ResourceQuotas: what is counted and given back, and controllers that want more than there is.
-mod cluster;
 
-use cluster::{Cluster, condition, deployment, pod, replica_set};
+use crate::cluster::{Cluster, condition, deployment, pod, replica_set};
 use serde_json::{Value, json};
 
 const QUOTAS: &str = "resourcequotas";

@@ -1,7 +1,6 @@
 //! Scenarios of Services: their slices hold the pods that answer, and change no more than they must.
-mod cluster;
 
-use cluster::{Cluster, pod, replica_set};
+use crate::cluster::{Cluster, pod, replica_set};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
 //! Scenarios of StatefulSets: the order of their pods, their names, revisions and claims.
-mod cluster;
 
-use cluster::{Cluster, pod, stateful_set};
+use crate::cluster::{Cluster, pod, stateful_set};
 use serde_json::{Value, json};
 
 const SETS: &str = "statefulsets.apps";

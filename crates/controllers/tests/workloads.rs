@@ -1,7 +1,7 @@
 //! Scenarios of Deployments and ReplicaSets, from creation to the end of their pods.
-mod cluster;
 
-use cluster::{Cluster, condition, deployment, pod, replica_set};
+use crate::cluster;
+use crate::cluster::{Cluster, condition, deployment, pod, replica_set};
 use serde_json::{Value, json};
 
 const DEPLOYMENTS: &str = "deployments.apps";

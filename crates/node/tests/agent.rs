@@ -1,8 +1,7 @@
 //! An agent with a runtime and volumes of this machine, and a member that only says what the test has it say.
-mod ground;
 
+use crate::ground::Ground;
 use futures::future::{Either, select};
-use ground::Ground;
 use link::error::LinkError;
 use link::memory::pair;
 use link::message::{FromNode, ToNode};

@@ -1,7 +1,6 @@
 //! What the fuzzer begins with for the name server, and what it has found and was mended: each is taken once, without the fuzzer.
-#[path = "../../../fuzz/src/targets/question.rs"]
-mod question;
 
+use crate::question;
 use std::path::Path;
 
 /// In debug builds, on a busy machine.

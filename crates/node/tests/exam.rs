@@ -1,15 +1,15 @@
 //! The exam that every container runtime must pass, over the port alone. Runtimes that this machine cannot run are skipped by name.
-mod ground;
-mod isolation;
 
-use ground::Ground;
+use crate::ground;
+use crate::ground::Ground;
+use crate::isolation;
 use node::pod::quantity::Limits;
 use node::runtime::collect::collect;
 use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-fn sandbox(ground: &Ground, uid: &str) -> SandboxSpec {
+pub(crate) fn sandbox(ground: &Ground, uid: &str) -> SandboxSpec {
     // Shows how far the test is, where it takes minutes (`make cgroup2`).
     eprintln!("sandbox {uid}");
     SandboxSpec {
@@ -23,7 +23,7 @@ fn sandbox(ground: &Ground, uid: &str) -> SandboxSpec {
     }
 }
 
-fn shell(ground: &Ground, name: &str, script: &str) -> ContainerSpec {
+pub(crate) fn shell(ground: &Ground, name: &str, script: &str) -> ContainerSpec {
     ContainerSpec {
         name: name.into(),
         image: ground.image().into(),
@@ -39,7 +39,12 @@ async fn view(runtime: &dyn Runtime, uid: &str) -> SandboxView {
     runtime.list(Some(uid)).await.expect("lists").pop().expect("the sandbox")
 }
 
-async fn until(runtime: &dyn Runtime, uid: &str, what: &str, holds: impl Fn(&SandboxView) -> bool) -> SandboxView {
+pub(crate) async fn until(
+    runtime: &dyn Runtime,
+    uid: &str,
+    what: &str,
+    holds: impl Fn(&SandboxView) -> bool,
+) -> SandboxView {
     for _ in 0..2_400 {
         let view = view(runtime, uid).await;
         if holds(&view) {
@@ -139,7 +144,7 @@ async fn limits_change(runtime: &dyn Runtime, uid: &str, container: &str) {
     }
 }
 
-fn exec(command: &[&str], stdin: bool) -> ExecSpec {
+pub(crate) fn exec(command: &[&str], stdin: bool) -> ExecSpec {
     ExecSpec { command: command.iter().map(|&word| word.into()).collect(), stdin, tty: false }
 }
 

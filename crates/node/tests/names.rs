@@ -1,9 +1,7 @@
 //! The node's name server, the real process, asked by a pod, by the machine and by a stranger. Each test has namespaces of its own; it needs
 //! root, nft and ip.
-#[allow(dead_code, reason = "each test file uses its part")]
-mod lab;
-
-use lab::{Lab, NODE, STRANGER, thread};
+use crate::lab;
+use crate::lab::{Lab, NODE, STRANGER, thread};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt};
 use nix::unistd::Pid;

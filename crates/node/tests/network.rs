@@ -1,13 +1,8 @@
 //! The exam that every network of pods must pass: the built-in one, and that of containerd by Debian's CNI plug-ins. Whatever is done is done by
 //! an agent that has just started, so only what stands on the machine counts. It needs root, nft and ip.
-#[allow(dead_code, reason = "a part of it is used")]
-mod ground;
-#[allow(dead_code, reason = "a part of it is used")]
-mod lab;
-
-use ground::containerd::Containerd;
-use lab::place::{Place, able, must};
-use lab::{NODE, STRANGER, ask_tcp, listen, wait};
+use crate::ground::containerd::Containerd;
+use crate::lab::place::{Place, able, must};
+use crate::lab::{NODE, STRANGER, ask_tcp, listen, wait};
 use node::network::PodNetwork as _;
 use node::network::address::Range;
 use node::network::bridge::Bridge;

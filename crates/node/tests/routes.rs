@@ -1,11 +1,8 @@
 //! Pods of several machines, each a network namespace on one switch: who reaches whom, whom they see, and what is left. It needs root, nft
 //! and ip.
 #![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
-#[allow(dead_code, reason = "each test file uses its part")]
-mod lab;
-
-use lab::place::{Place, able, must};
-use lab::{Answer, ask_tcp, ask_udp, listen, thread, wait};
+use crate::lab::place::{Place, able, must};
+use crate::lab::{Answer, ask_tcp, ask_udp, listen, thread, wait};
 use node::limits::ROUTES_SILENT;
 use node::network::PodNetwork as _;
 use node::network::address::Range;

@@ -1,8 +1,8 @@
 //! The exam of services on a worker: real requests through virtual addresses and node ports to real listeners, in network
 //! namespaces made for it. It needs root, nft and ip; without them only what needs no root is examined. It leaves nothing.
-mod lab;
 
-use lab::{Lab, answers, ask_tcp, ask_udp, count};
+use crate::lab;
+use crate::lab::{Lab, answers, ask_tcp, ask_udp, count};
 use node::runtime::{HostPort, SandboxSpec};
 use node::service::Services as _;
 use node::service::userspace::Userspace;

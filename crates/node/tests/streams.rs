@@ -1,7 +1,7 @@
 //! Streams of a member, over a session in memory: against a runtime that only pretends but writes real log files, and against
 //! a real shim where this machine has a busybox.
-mod ground;
 
+use crate::ground;
 use link::memory::pair;
 use link::message::{ExecExit, NodeStream, StreamReply};
 use link::peer::Peer;

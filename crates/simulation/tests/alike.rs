@@ -1,9 +1,6 @@
 //! It does not matter whom one asks: every member of a quiet cluster answers the same bytes, and what one has taken the others show.
 use simulation::whole::{Scenario, Sheet, alike};
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 const SITE: &str = "members 3\nnodes 1\nfor 1s\nfaults none\nclocks right\nkeep all\nsessions twin\npod 4m\n\
     machine pull 50ms work 5ms failing 0 crashing 0\n";
 

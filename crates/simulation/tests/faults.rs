@@ -2,9 +2,6 @@
 //! invariants.
 use simulation::whole::{Scenario, Sheet, faults, in_fresh_thread};
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 const SITE: &str = "members 3\nnodes 2\nfor 5s\norder fifo\nnetwork 1ms\ndisk 100us\npause 100ms\nsegment 16384\nkeep all\n\
     machine pull 50ms work 5ms failing 0 crashing 0\nclocks right\nclients 3 rollouts\nclients 1 counters\n";
 

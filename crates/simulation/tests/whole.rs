@@ -3,9 +3,6 @@
 use simulation::whole::{Options, Report, Scenario, Sheet, Size, in_fresh_thread, run};
 use std::path::PathBuf;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Seeds that are run in two processes.
 const TWICE: std::ops::Range<u64> = 1_000..1_050;
 /// No scenario file is run for longer here: milliseconds.
@@ -83,7 +80,7 @@ fn fifty_seeds_give_the_same_traces_in_two_processes() {
     let this = std::env::current_exe().expect("a test has a path");
     let start = || {
         let mut command = std::process::Command::new(&this);
-        command.args(["--exact", "prints_traces", "--ignored", "--nocapture"]);
+        command.args(["--exact", "whole::prints_traces", "--ignored", "--nocapture"]);
         command.stdout(std::process::Stdio::piped()).spawn().expect("it runs")
     };
     let both = [start(), start()].map(|child| {

@@ -86,7 +86,9 @@ impl Checkpoint {
         options.set_block_based_table_factory(&table);
         options.set_write_buffer_size(CHECKPOINT_CACHE_BYTES);
         options.set_max_background_jobs(2);
-        options.set_keep_log_file_num(2);
+        // No log of its own. It would be written beside the data, and where the disk is full, Debian's build ends the process over a line that
+        // cannot be written.
+        options.set_db_log_dir("/dev/null");
         options.set_max_open_files(256);
         let database = DB::open(&options, path)?;
         Ok(Self { database, saved: State::default(), versions: Vec::new() })

@@ -1,6 +1,6 @@
 //! What a container can see and do, over the interface of runtimes alone.
-use super::ground::{cgroup_file, cgroup_value};
-use super::{Ground, exec, sandbox, shell, until};
+use crate::exam::{exec, sandbox, shell, until};
+use crate::ground::{Ground, cgroup_file, cgroup_value};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::pod::env::Sources;
 use node::pod::quantity::Limits;

@@ -2,26 +2,16 @@
 //! with real disks, packets that the kernel drops, kill -9 and SIGSTOP. Clients write down what they are told as simulated clients do, and
 //! the same invariants judge it, against the logs that the members leave. It asserts nothing of speed, and it leaves nothing behind.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-#[allow(dead_code, reason = "the operator's client, of which a part is used")]
-#[path = "../src/client.rs"]
-mod client;
-mod cluster;
-#[allow(dead_code, reason = "what the operator's client says; a part is used")]
-#[path = "../src/failure.rs"]
-mod failure;
-#[path = "hosts/mod.rs"]
-mod hosts;
-#[allow(dead_code, reason = "what the operator's client reads; a part is used")]
-#[path = "../src/kubeconfig.rs"]
-mod kubeconfig;
 
-use client::Target;
-use cluster::eventually;
-use hosts::client::{Client, Record};
-use hosts::ground::Ground;
-use hosts::processes::{CLIENTS, MEMBERS, NODES, Processes};
-use hosts::storm::Storm;
-use hosts::{truth, work};
+use crate::client::Target;
+use crate::cluster;
+use crate::cluster::eventually;
+use crate::hosts::client::{Client, Record};
+use crate::hosts::ground::Ground;
+use crate::hosts::processes::{CLIENTS, MEMBERS, NODES, Processes};
+use crate::hosts::storm::Storm;
+use crate::hosts::{truth, work};
+use crate::kubeconfig;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use simulation::whole::evidence::Whole;

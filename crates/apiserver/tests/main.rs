@@ -1,0 +1,34 @@
+//! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+mod admission;
+mod apply;
+mod audit;
+mod components;
+mod conformance;
+mod corpus;
+mod custom;
+mod discovery;
+mod evictions;
+mod flows;
+mod golden;
+mod https;
+mod issuers;
+mod kubectl;
+mod limits;
+mod no_change;
+mod node_access;
+mod parameters;
+mod past;
+mod properties;
+mod protobuf;
+mod proxy;
+mod quotas;
+mod rbac;
+mod semantics;
+mod serve;
+mod streams;
+mod subresources;
+#[path = "../../../fuzz/src/targets/mod.rs"]
+mod targets;
+mod tokens;
+mod watches;
+mod workloads;

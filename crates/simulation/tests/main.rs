@@ -1,0 +1,11 @@
+//! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+mod alike;
+mod backup;
+mod disks;
+mod docs;
+mod faults;
+mod sweep;
+mod whole;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
