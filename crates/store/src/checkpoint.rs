@@ -1,19 +1,18 @@
-//! What can be rebuilt from the log, kept in RocksDB so that it need not be: the state, and where each version of an object stands in
-//! the log. Its own write-ahead log is off, and nothing here is on the commit path. Deleting it loses nothing but time.
+//! The state at the newest checkpoint, kept in RocksDB so that a restart need not fold the whole log. RocksDB's write-ahead log is off, and
+//! nothing here is on the commit path. Deleting the database loses nothing but time.
 //!
-//! Keys: `m` the summary; `o` resource NUL namespace NUL name: an object; `k` number: an outcome; `v` resource NUL namespace NUL name
-//! NUL revision: the log index of that version. Numbers in keys are big endian, in values little endian.
+//! Keys: `m` the summary; `o` resource NUL namespace NUL name: an object; `k` number: an outcome. Numbers in keys are big endian, in
+//! values little endian.
 use crate::at_rest::{self, Malformed, Parts};
-use crate::limits::{CHECKPOINT_BATCH_BYTES, CHECKPOINT_CACHE_BYTES};
+use crate::limits::{CHECKPOINT_BATCH_BYTES, CHECKPOINT_CACHE_BYTES, CHECKPOINT_OPEN_BYTES};
 use crate::log::frame::Chain;
 use crate::state::State;
 use crate::view::StateHash;
 use api::command::CommandId;
-use api::event::Event;
 use api::key::Key;
 use api::object::Object;
 use api::revision::{Millis, Revision};
-use rocksdb::{BlockBasedOptions, Cache, DB, Direction, IteratorMode, Options, WriteBatch, WriteOptions};
+use rocksdb::{BlockBasedOptions, Cache, DB, Direction, IteratorMode, LogLevel, Options, WriteBatch, WriteOptions};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -68,8 +67,6 @@ pub struct Checkpoint {
     database: DB,
     /// The state that is on disk.
     saved: State,
-    /// Versions noted since.
-    versions: Vec<(Vec<u8>, u64)>,
 }
 
 impl Checkpoint {
@@ -86,12 +83,13 @@ impl Checkpoint {
         options.set_block_based_table_factory(&table);
         options.set_write_buffer_size(CHECKPOINT_CACHE_BYTES);
         options.set_max_background_jobs(2);
-        // No log of its own. It would be written beside the data, and where the disk is full, Debian's build ends the process over a line that
-        // cannot be written.
-        options.set_db_log_dir("/dev/null");
+        // Debian's build of RocksDB aborts the process if it cannot write its own log file. With this level it writes there only while it
+        // opens the database, and `open_or_begin` checks that there is room for that.
+        options.set_log_level(LogLevel::Header);
+        options.set_keep_log_file_num(2);
         options.set_max_open_files(256);
         let database = DB::open(&options, path)?;
-        Ok(Self { database, saved: State::default(), versions: Vec::new() })
+        Ok(Self { database, saved: State::default() })
     }
 
     /// Opens the checkpoint in `path`; one that cannot be opened is deleted and begun anew.
@@ -99,6 +97,8 @@ impl Checkpoint {
     /// # Errors
     /// If the directory cannot be written.
     pub fn open_or_begin(path: &Path) -> Result<Self, CheckpointError> {
+        crate::disk::real::has_room(path, CHECKPOINT_OPEN_BYTES)
+            .map_err(|why| CheckpointError::Database(why.to_string()))?;
         let opened = Self::open(path).or_else(|why| {
             tracing::warn!(%why, path = %path.display(), "the checkpoint is rebuilt from the log");
             DB::destroy(&Options::default(), path)?;
@@ -159,11 +159,6 @@ impl Checkpoint {
         Ok(Some((state, chain, note)))
     }
 
-    /// Notes where the versions of these events stand in the log; they are saved with the next state.
-    pub fn note(&mut self, index: u64, events: &[Arc<Event>]) {
-        self.versions.extend(events.iter().map(|event| (version_key(&event.object.key, event.revision), index)));
-    }
-
     /// Saves `state`, whose last entry has `chain`, with a note of the caller's: what changed since the last time, atomically. Called in
     /// the background.
     ///
@@ -198,13 +193,9 @@ impl Checkpoint {
             writer.batch.put(outcome_key(number), value);
             writer.relieve()?;
         }
-        for (key, index) in &self.versions {
-            writer.batch.put(key, index.to_le_bytes());
-        }
         writer.batch.put(SUMMARY, summary(state, chain, note));
         writer.write()?;
         self.database.flush()?;
-        self.versions.clear();
         self.saved = state.clone();
         Ok(())
     }
@@ -220,61 +211,6 @@ impl Checkpoint {
         self.database.write_opt(batch, &unlogged())?;
         self.database.flush()?;
         self.saved = State::default();
-        self.versions.clear();
-        Ok(())
-    }
-
-    /// The newest version of `key` up to `revision`, and the log index of the entry that made it. Versions noted since the last `save`
-    /// are not among them.
-    ///
-    /// # Errors
-    /// If the database fails.
-    pub fn version_at(&self, key: &Key, revision: Revision) -> Result<Option<(Revision, u64)>, CheckpointError> {
-        let from = version_key(key, revision);
-        let prefix = from.len() - 8;
-        match self.database.iterator(IteratorMode::From(&from, Direction::Reverse)).next() {
-            Some(item) => {
-                let (found, value) = item?;
-                Ok((found.get(..prefix) == Some(&from[..prefix])).then(|| version(&found, &value)).flatten())
-            }
-            None => Ok(None),
-        }
-    }
-
-    /// All versions of `key`, oldest first: revision, and the log index of the entry that made it.
-    ///
-    /// # Errors
-    /// If the database fails.
-    pub fn versions(&self, key: &Key) -> Result<Vec<(Revision, u64)>, CheckpointError> {
-        let from = version_key(key, Revision(0));
-        let prefix = &from[..from.len() - 8];
-        let mut versions = Vec::new();
-        for item in self.database.iterator(IteratorMode::From(&from, Direction::Forward)) {
-            let (found, value) = item?;
-            if !found.starts_with(prefix) {
-                break;
-            }
-            versions.extend(version(&found, &value));
-        }
-        Ok(versions)
-    }
-
-    /// Drops versions that stand in the log before `start`, which was retired.
-    ///
-    /// # Errors
-    /// If the database fails.
-    pub fn retire(&mut self, start: u64) -> Result<(), CheckpointError> {
-        let mut batch = WriteBatch::default();
-        for item in self.database.iterator(IteratorMode::From(b"v", Direction::Forward)) {
-            let (key, value) = item?;
-            if !key.starts_with(b"v") {
-                break;
-            }
-            if version(&key, &value).is_none_or(|(_, index)| index < start) {
-                batch.delete(key);
-            }
-        }
-        self.database.write_opt(batch, &unlogged())?;
         Ok(())
     }
 }
@@ -333,23 +269,4 @@ fn object_key(key: &Key) -> Vec<u8> {
 
 fn outcome_key(number: u64) -> Vec<u8> {
     [&b"k"[..], &number.to_be_bytes()].concat()
-}
-
-fn version_key(key: &Key, revision: Revision) -> Vec<u8> {
-    let parts: [&[u8]; 8] = [
-        b"v",
-        key.resource.as_bytes(),
-        b"\0",
-        key.namespace.as_bytes(),
-        b"\0",
-        key.name.as_bytes(),
-        b"\0",
-        &revision.0.to_be_bytes(),
-    ];
-    parts.concat()
-}
-
-fn version(key: &[u8], value: &[u8]) -> Option<(Revision, u64)> {
-    let (_, revision) = key.split_last_chunk::<8>()?;
-    Some((Revision(u64::from_be_bytes(*revision)), u64::from_le_bytes(value.try_into().ok()?)))
 }

@@ -38,6 +38,8 @@ pub const TIMELINE_MINUTES: u64 = 60;
 pub const DIFFERENCES_MAX: usize = 16;
 /// Bytes written to a checkpoint at once.
 pub const CHECKPOINT_BATCH_BYTES: usize = 8 * 1024 * 1024;
+/// Bytes that must be free on the disk before RocksDB is opened.
+pub const CHECKPOINT_OPEN_BYTES: usize = 1024 * 1024;
 /// Bytes of RocksDB's block cache, and of each of its write buffers.
 pub const CHECKPOINT_CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// A batch's memory is kept for the next up to this size.

@@ -1,4 +1,4 @@
-//! A checkpoint is the state that was saved, or nothing: never another one. And it says where each version stands in the log.
+//! A checkpoint is the state that was saved, or nothing: never another one.
 #![cfg(feature = "disk")]
 mod voyage;
 
@@ -6,7 +6,6 @@ use api::event::Act;
 use api::object::Object;
 use api::revision::Revision;
 use proptest::prelude::*;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use store::apply::apply;
@@ -37,15 +36,10 @@ proptest! {
         let directory = tempfile::tempdir().expect("a directory");
         let mut state = State::default();
         let mut saved = State::default();
-        let mut versions: BTreeMap<_, Vec<(Revision, u64)>> = BTreeMap::new();
         let (mut checkpoint, loaded) = open(directory.path());
         prop_assert!(loaded.is_none());
         for (index, entry) in (1..).zip(&entries) {
-            let events = apply(&mut state, index, entry).events;
-            checkpoint.note(index, &events);
-            for event in &events {
-                versions.entry(event.object.key.clone()).or_default().push((event.revision, index));
-            }
+            apply(&mut state, index, entry);
             if index as usize % every == 0 {
                 checkpoint.save(&state, Chain([index as u8; 16]), b"note").expect("saves");
                 saved = state.clone();
@@ -60,13 +54,6 @@ proptest! {
             }
         }
         checkpoint.save(&state, Chain::default(), b"note").expect("saves");
-        for (key, wanted) in &versions {
-            prop_assert_eq!(&checkpoint.versions(key).expect("reads"), wanted);
-            for revision in 0..=state.view().revision().0 {
-                let newest = wanted.iter().rfind(|(at, _)| at.0 <= revision).copied();
-                prop_assert_eq!(checkpoint.version_at(key, Revision(revision)).expect("reads"), newest);
-            }
-        }
         // What comes after is folded to the same: retries are known.
         drop(checkpoint);
         let (_, loaded) = open(directory.path());

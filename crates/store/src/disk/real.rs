@@ -200,6 +200,17 @@ pub fn restrict(path: &Path) -> std::io::Result<()> {
     }
 }
 
+/// Creates the directory, and checks that `bytes` can be written into it.
+///
+/// # Errors
+/// The disk's: it is full or read-only.
+pub fn has_room(directory: &Path, bytes: usize) -> std::io::Result<()> {
+    std::fs::create_dir_all(directory)?;
+    let probe = directory.join("probe");
+    let written = std::fs::write(&probe, vec![0; bytes]);
+    written.and(std::fs::remove_file(&probe))
+}
+
 fn error(name: &str, why: &std::io::Error) -> DiskError {
     /// `EIO` of errno(3): the device gave up.
     const EIO: i32 = 5;
