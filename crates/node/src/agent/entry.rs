@@ -84,7 +84,10 @@ impl Entry {
             && self.takes_room()
         {
             self.asked = Some((usage, new.clone()));
-            Arc::make_mut(new).spec.keep_resources(&held.spec);
+            let new = Arc::make_mut(new);
+            new.spec.keep_resources(&held.spec);
+            // Clients take a new observedGeneration without a resize condition for a finished resize.
+            new.metadata.generation = held.metadata.generation;
         } else {
             self.usage = usage;
         }
@@ -103,12 +106,18 @@ impl Entry {
     /// The resources that the pod asks for are there, or why not; gives whether that is news.
     pub(crate) fn resize(&mut self, fits: Result<(), (&'static str, String)>) -> bool {
         let pending = fits.err();
-        let news = pending.is_none() || pending != self.seen.resize_pending;
+        let mut news = pending.is_none() || pending != self.seen.resize_pending;
         self.seen.resize_pending = pending;
         if self.seen.resize_pending.is_none()
             && let Some((usage, pod)) = self.asked.take()
         {
             (self.usage, self.pod) = (usage, Ok(pod));
+        }
+        if let (Some((_, asked)), Ok(pod)) = (&self.asked, &mut self.pod)
+            && pod.metadata.generation != asked.metadata.generation
+        {
+            Arc::make_mut(pod).metadata.generation = asked.metadata.generation;
+            news = true;
         }
         news
     }
@@ -360,7 +369,7 @@ mod tests {
     #[test]
     fn resources_wait_until_they_fit() {
         let object = |cpu: &str| {
-            json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"},
+            json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "generation": cpu.parse::<u8>().ok()},
                 "spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu}}}]}})
         };
         let mut entry = Entry::new(&object("1"));
@@ -369,8 +378,11 @@ mod tests {
             |entry: &Entry| limits(&entry.pod.as_ref().expect("a pod").spec.containers[0].resources).cpu_shares;
         entry.want(&object("2"));
         assert_eq!((shares(&entry), entry.asked()), (1_024, Some(&Usage::of(&object("2")))));
+        let generation = |entry: &Entry| json!(entry.pod.as_ref().expect("a pod").metadata.generation);
+        assert_eq!(generation(&entry), 1, "the node has not decided on the resize yet");
         let full = || Err(("Deferred", "full".to_owned()));
         assert!(entry.resize(full()) && !entry.resize(full()), "it is news once");
+        assert_eq!(generation(&entry), 2, "the condition tells that it is deferred");
         entry.want(&object("2"));
         assert!(shares(&entry) == 1_024 && entry.resize(Ok(())));
         assert_eq!((shares(&entry), entry.asked(), &entry.seen.resize_pending), (2_048, None, &None));

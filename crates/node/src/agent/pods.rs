@@ -241,6 +241,8 @@ impl Pods {
                     let all: Vec<String> = self.entries.keys().cloned().collect();
                     all.iter().for_each(|uid| self.ask_tokens(uid));
                     all.iter().for_each(|uid| self.report(uid));
+                    // A trouble may have begun while there was no session.
+                    Part::ALL.into_iter().for_each(|part| self.record_trouble(part));
                 }
             }
             ToNode::Reported { id, error, .. } => {
@@ -688,8 +690,7 @@ impl Pods {
         if !news {
             return;
         }
-        let trouble = upkeep.trouble.clone();
-        match &trouble {
+        match &upkeep.trouble {
             Some(Trouble { failed: true, why }) => {
                 tracing::warn!(part = part.text(), why, "not written; it is tried again")
             }
@@ -702,7 +703,13 @@ impl Pods {
             return;
         }
         self.register_at = Some(0);
-        if let Some(Trouble { why, .. }) = trouble {
+        self.record_trouble(part);
+    }
+
+    /// Records an event on the Node if something is wrong with a part that has a condition.
+    fn record_trouble(&mut self, part: Part) {
+        let trouble = self.upkeep.get(&part).and_then(|upkeep| upkeep.trouble.clone());
+        if let Some(Trouble { why, .. }) = trouble.filter(|_| part.condition().is_some()) {
             let event = Event::warning(part.reason(), "", why);
             let told = self.told.of_node(&self.tools.node, &event, rt::wall());
             self.send_event(told);

@@ -325,9 +325,10 @@ async fn begin(tools: &Tools, job: &Job, name: &str, attempt: u32, level: u32) -
     let start = Start { attempt, level, env, mounts, cluster: &job.cluster };
     let spec = specs::container(&job.pod, container, start);
     let id = tools.runtime.create(&job.sandbox, spec).await?;
-    job.say(Event::normal("Created", name, format!("Created container: {name}")));
     // A container that cannot start has ended: the runtime keeps it with the reason `StartError`, and its restart policy decides.
     tools.runtime.start(&id).await?;
+    // The embedded runtime mounts the container's root only when it starts.
+    job.say(Event::normal("Created", name, format!("Created container: {name}")));
     job.say(Event::normal("Started", name, format!("Started container {name}")));
     if let Some(hook) = &container.lifecycle.post_start
         && let Err(why) = probing::handle(&*tools.runtime, container, &id, &job.ip, hook).await

@@ -65,7 +65,7 @@ pub fn make(pod: &Pod, seen: &Seen, before: Option<&Value>, host: &Host, now: u6
         condition("ContainersReady", all_ready, why, before, now),
         condition("PodScheduled", true, None, before, now),
     ];
-    conditions.extend(resizing(seen, before, now));
+    conditions.extend(resizing(pod, seen, before, now));
     if pod.metadata.generation > 0 {
         // Which generation of the pod this status is about (KEP-5067).
         status.insert("observedGeneration".into(), pod.metadata.generation.into());
@@ -178,11 +178,13 @@ fn condition(kind: &str, value: bool, why: Option<(&str, String)>, before: &Valu
 }
 
 /// How a change of the pod's resources stands; nothing once it is done.
-fn resizing(seen: &Seen, before: &Value, now: u64) -> Vec<Value> {
-    let progress = seen.running().find_map(|(_, attempt)| {
+fn resizing(pod: &Pod, seen: &Seen, before: &Value, now: u64) -> Vec<Value> {
+    let progress = seen.running().find_map(|(name, attempt)| {
+        let container = pod.spec.containers.iter().chain(&pod.spec.init_containers).find(|one| one.name == *name)?;
+        let differs = attempt.limits.is_some_and(|held| held != super::quantity::limits(&container.resources));
         let what = format!("resize/{}", attempt.id);
         let failure = seen.failure(&what).map(|failure| ("Error", failure.message.clone()));
-        failure.or_else(|| seen.busy.contains(&what).then(|| ("", String::new())))
+        failure.or_else(|| (differs || seen.busy.contains(&what)).then(|| ("", String::new())))
     });
     let states = [("PodResizePending", seen.resize_pending.clone()), ("PodResizeInProgress", progress)];
     let made = states.into_iter().filter_map(|(kind, state)| {
