@@ -29,6 +29,22 @@ pub struct Object {
     /// Where the members that the fold wrote stand in `bytes`: what is outside is the body as submitted.
     pub hole: (u32, u32),
     pub facet: Facet,
+    /// Its share of the state hash, [`hash`] of key and bytes. It is kept so that replacing the object need not hash it again.
+    pub hash: u128,
+}
+
+/// BLAKE3 over an object's key and bytes (which hold revision, uid and time), cut to 128 bits. Logs of all versions depend on it.
+#[must_use]
+pub fn hash(key: &Key, bytes: &[u8]) -> u128 {
+    let mut hasher = blake3::Hasher::new();
+    for part in [&*key.resource, &*key.namespace, &*key.name] {
+        hasher.update(part.as_bytes());
+        hasher.update(&[0]);
+    }
+    hasher.update(bytes);
+    let mut half = [0; 16];
+    half.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    u128::from_le_bytes(half)
 }
 
 /// Why a value cannot be an object.
@@ -104,7 +120,16 @@ impl Body {
     pub fn join(&self, key: Key, uid: Uid, created: Millis, revision: Revision) -> Object {
         let hole = self.hole as usize;
         let (bytes, end) = fill(&self.text[..hole], &self.text[hole..], uid, created, revision);
-        Object { key, uid, created, revision, bytes, hole: (self.hole, end), facet: self.facet.clone() }
+        Object {
+            hash: hash(&key, &bytes),
+            key,
+            uid,
+            created,
+            revision,
+            bytes,
+            hole: (self.hole, end),
+            facet: self.facet.clone(),
+        }
     }
 }
 
@@ -114,7 +139,7 @@ impl Object {
     pub fn at(&self, revision: Revision) -> Self {
         let (start, end) = (self.hole.0 as usize, self.hole.1 as usize);
         let (bytes, end) = fill(&self.bytes[..start], &self.bytes[end..], self.uid, self.created, revision);
-        Self { revision, bytes, hole: (self.hole.0, end), ..self.clone() }
+        Self { hash: hash(&self.key, &bytes), revision, bytes, hole: (self.hole.0, end), ..self.clone() }
     }
 
     /// The object decoded. Objects in the state were made by `Body::new`, so this cannot fail; a damaged one reads as null.

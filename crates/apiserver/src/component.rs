@@ -43,6 +43,7 @@ fn component(call: &Call, name: &str) -> Arc<Object> {
         revision: Revision(0),
         bytes: value.to_string().into(),
         hole: (0, 0),
+        hash: 0,
         facet: Facet::default(),
     })
 }

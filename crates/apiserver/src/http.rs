@@ -1,17 +1,18 @@
 //! HTTP/1.1 and HTTP/2 over TLS on one port: bytes to `Request`, `Response` to bytes. It verifies who calls, bounds what
 //! they send, and knows nothing of Kubernetes beyond the shape of an error.
+use crate::coalesce;
 use crate::identity::User;
 use crate::limits::{
     BODY_READ_MAX, CONNECTIONS_MAX, GZIP_BYTES_MIN, HANDSHAKE_MAX, HEADER_BYTES_MAX, HEADER_READ_MAX, IDLE_MAX,
     PASSED_OVER_BYTES_MAX, PASSED_OVER_MAX, SHUTDOWN_MAX, STRANGE_BYTES_MAX, STRANGE_MAX, STREAMS_MAX,
 };
-use crate::request::{Content, Pieces, Request, Response};
+use crate::request::{Content, Duplex, Pieces, Request, Response};
 use crate::server::ApiServer;
 use api::limits::REQUEST_BYTES_MAX;
 use api::status::Status;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use futures::future::{Either, select};
+use futures::future::{BoxFuture, Either, select};
 use http_body_util::{BodyExt, Limited};
 use hyper::StatusCode;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -80,13 +81,15 @@ impl Server {
     ///
     /// # Errors
     /// If the address is taken or the certificates are not usable.
-    pub async fn start(address: SocketAddr, identity: &Identity, api: ApiServer) -> Result<Self, HttpError> {
-        let tls = Arc::new(ArcSwap::from_pointee(server_config(identity)?));
-        let listener = TcpListener::bind(address).await.map_err(|why| HttpError::Listen(address, why))?;
-        let address = listener.local_addr().map_err(|why| HttpError::Listen(address, why))?;
-        let stop = Arc::new(Notify::new());
-        let done = rt::spawn("apiserver accepts", accept(listener, tls.clone(), stop.clone(), api.clone()));
-        Ok(Self { address, tls, stop, done, api })
+    pub fn start(address: SocketAddr, identity: &Identity, api: ApiServer) -> BoxFuture<'_, Result<Self, HttpError>> {
+        Box::pin(async move {
+            let tls = Arc::new(ArcSwap::from_pointee(server_config(identity)?));
+            let listener = TcpListener::bind(address).await.map_err(|why| HttpError::Listen(address, why))?;
+            let address = listener.local_addr().map_err(|why| HttpError::Listen(address, why))?;
+            let stop = Arc::new(Notify::new());
+            let done = rt::spawn("apiserver accepts", accept(listener, tls.clone(), stop.clone(), api.clone()));
+            Ok(Self { address, tls, stop, done, api })
+        })
     }
 
     /// Where it listens: the port is the real one if 0 was asked for.
@@ -200,14 +203,16 @@ async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, 
         None => return tracing::debug!(%peer, "TLS handshake took too long"),
     };
     let user = stream.get_ref().1.peer_certificates().and_then(|chain| User::from_certificate(chain.first()?));
-    exchange(TokioIo::new(stream), peer, user, &api).await;
+    if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
+        return exchange(Box::new(stream), peer, user, &api).await;
+    }
+    if let Err(why) = coalesce::run(stream, |stream| exchange(Box::new(stream), peer, user, &api)).await {
+        tracing::debug!(%peer, %why, "connection ended");
+    }
 }
 
 /// Speaks HTTP with one client until it hangs up, the server stops, or nothing was asked for long.
-async fn exchange<I>(stream: I, peer: SocketAddr, user: Option<User>, api: &ApiServer)
-where
-    I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
-{
+async fn exchange(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<User>, api: &ApiServer) {
     let used = Arc::new(Use::default());
     let (server, counted) = (api.clone(), used.clone());
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
@@ -222,7 +227,7 @@ where
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_MAX).max_buf_size(HEADER_BYTES_MAX);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(STREAMS_MAX);
     builder.http2().max_header_list_size(u32::try_from(HEADER_BYTES_MAX).unwrap_or(u32::MAX));
-    let mut serving = std::pin::pin!(builder.serve_connection_with_upgrades(stream, service));
+    let mut serving = std::pin::pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
     let (stopped, idle) = (std::pin::pin!(api.room().stopped()), std::pin::pin!(used.idle()));
     let mut done = match select(serving.as_mut(), select(stopped, idle)).await {
         Either::Left((done, _)) => Some(done),

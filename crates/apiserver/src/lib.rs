@@ -6,6 +6,7 @@ pub mod audit;
 pub mod authentication;
 pub mod body;
 pub mod call;
+mod coalesce;
 pub mod component;
 pub mod deadline;
 pub mod definition;

@@ -9,6 +9,8 @@ pub const WATCHES_MAX: usize = 65_536;
 pub const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Streams of one HTTP/2 connection, as in kube-apiserver.
 pub const STREAMS_MAX: u32 = 250;
+/// Bytes of HTTP/2 frames that are joined into one write: three TLS records, which fit into the buffer of the TLS library.
+pub const COALESCED_BYTES_MAX: usize = 48 * 1024;
 /// A TLS handshake that takes longer is dropped.
 pub const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The header of a request must have come by then.

@@ -20,7 +20,7 @@ use api::kind::Kind;
 use api::moment::Moment;
 use api::status::Status;
 use futures::FutureExt;
-use futures::future::ready;
+use futures::future::{BoxFuture, ready};
 use hyper::Method;
 use hyper::header::ACCEPT;
 use std::panic::AssertUnwindSafe;
@@ -46,28 +46,30 @@ impl ApiServer {
     }
 
     /// As `handle`, for a body that has not come yet. It is not waited for if the request is refused.
-    pub async fn handle_with(&self, request: Request, body: Arriving<'_>) -> Response {
-        let mut trail = Trail::new(&request);
-        let accept = request.headers.get(ACCEPT).cloned();
-        let accept = accept.as_ref().and_then(|value| value.to_str().ok());
-        let people = pretty::wanted(&request);
-        // A defect of one request must not take the connection's other requests with it.
-        let answered = AssertUnwindSafe(self.answer(request, body, &mut trail)).catch_unwind().await;
-        let response = match answered {
-            Ok(Ok(response)) if people && written(&trail) => pretty::indented(response),
-            Ok(Ok(response)) => response,
-            Ok(Err(status)) if people => pretty::indented(shape::refused(accept, status)),
-            Ok(Err(status)) => shape::refused(accept, status),
-            Err(_) => {
-                tracing::error!(path = trail.uri(), "a request panicked");
-                audit::panicked(&self.room, &trail);
-                Status::internal("this request met a defect of the server; it is in its log").into()
-            }
-        };
-        self.room.metrics.answered(&trail, response.code.as_u16(), rt::now().since(trail.began));
-        let response = response.with(AUDIT_ID, &trail.audit_id.clone());
-        let response = self.room.flows.told(&self.room.member().view(), &trail, response);
-        audit::answered(&self.room, trail, response)
+    pub fn handle_with<'a>(&'a self, request: Request, body: Arriving<'a>) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let mut trail = Trail::new(&request);
+            let accept = request.headers.get(ACCEPT).cloned();
+            let accept = accept.as_ref().and_then(|value| value.to_str().ok());
+            let people = pretty::wanted(&request);
+            // A defect of one request must not take the connection's other requests with it.
+            let answered = AssertUnwindSafe(self.answer(request, body, &mut trail)).catch_unwind().await;
+            let response = match answered {
+                Ok(Ok(response)) if people && written(&trail) => pretty::indented(response),
+                Ok(Ok(response)) => response,
+                Ok(Err(status)) if people => pretty::indented(shape::refused(accept, status)),
+                Ok(Err(status)) => shape::refused(accept, status),
+                Err(_) => {
+                    tracing::error!(path = trail.uri(), "a request panicked");
+                    audit::panicked(&self.room, &trail);
+                    Status::internal("this request met a defect of the server; it is in its log").into()
+                }
+            };
+            self.room.metrics.answered(&trail, response.code.as_u16(), rt::now().since(trail.began));
+            let response = response.with(AUDIT_ID, &trail.audit_id.clone());
+            let response = self.room.flows.told(&self.room.member().view(), &trail, response);
+            audit::answered(&self.room, trail, response)
+        })
     }
 
     /// Whether `user` may do it, as far as `view` says: for who decides by permissions and is no request.

@@ -154,9 +154,8 @@ pub fn refused(accept: Option<&str>, status: Status) -> Response {
         return status.into();
     }
     let told = plain(form, status.code, &status.to_value());
-    let (code, mut response) = (status.code, Response::from(status));
+    let mut response = Response::from(status);
     if let Ok(told) = told {
-        debug_assert_eq!(code, told.code.as_u16());
         response.content = told.content;
         response.headers.extend(told.headers);
     }

@@ -7,8 +7,10 @@ pub(crate) const QUEUE_COMMANDS_MAX: usize = 65_536;
 pub(crate) const COMMAND_BYTES_MAX: usize = api::limits::ENTRY_BYTES_MAX - 64 * 1024;
 /// Bytes of commands put into one entry, unless one command alone is larger.
 pub(crate) const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Entries (or forwarded batches) on their way at once; what comes meanwhile is batched.
-pub(crate) const BATCHES_IN_FLIGHT_MAX: usize = 2;
+/// Bytes from which a batch is large: the next one then leaves without waiting for it.
+pub(crate) const BATCH_BYTES_LARGE: usize = 256 * 1024;
+/// Large entries (or forwarded batches) in flight at once. Small ones go one at a time.
+pub(crate) const LARGE_BATCHES_IN_FLIGHT_MAX: usize = 2;
 /// How long `submit` tries again with the same id before it gives up.
 pub(crate) const SUBMIT_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a linearizable read waits for a leader and for its own view to catch up.
@@ -28,6 +30,8 @@ pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
 
 /// Heartbeats of the leader, milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 50;
+/// A follower that has acknowledged an append this recently gets no heartbeat, milliseconds.
+pub(crate) const HEARTBEAT_SKIP_MS: u64 = 40;
 /// A follower that hears nothing for the greater of these, and then for a time between them, stands for election, milliseconds.
 /// With one round of pre-vote, one of votes and one blank entry, writing goes on again within 500 ms.
 pub(crate) const ELECTION_MS: (u64, u64) = (120, 220);

@@ -13,6 +13,7 @@ use crate::types::MemberInfo;
 use api::command::{Command, Outcome};
 use api::revision::{Millis, Revision};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft_rt::WatchReceiver as _;
 use std::sync::Arc;
 use store::replay::Line;
@@ -45,9 +46,11 @@ impl Member {
     ///
     /// # Errors
     /// If its log cannot be opened.
-    pub async fn start(options: Options) -> Result<Self, StartError> {
-        let quorum = Quorum::start(options).await?;
-        Ok(Self { room: quorum.room.clone(), kind: Kind::Quorum(Arc::new(quorum)) })
+    pub fn start(options: Options) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let quorum = Quorum::start(options).await?;
+            Ok(Self { room: quorum.room.clone(), kind: Kind::Quorum(Arc::new(quorum)) })
+        })
     }
 
     fn quorum(&self) -> Result<&Arc<Quorum>, ChangeError> {
@@ -69,16 +72,16 @@ impl Member {
     ///
     /// # Errors
     /// `Refused` if its id or name was given to another.
-    pub async fn add(&self, info: MemberInfo) -> Result<(), ChangeError> {
-        self.quorum()?.change(Change::Add(info)).await.map(|_| ())
+    pub fn add(&self, info: MemberInfo) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.quorum()?.change(Change::Add(info)).await.map(|_| ()) })
     }
 
     /// Takes a member's vote and place away. Its id is not used again.
     ///
     /// # Errors
     /// `Refused` if it is the only voter.
-    pub async fn remove(&self, id: u64) -> Result<(), ChangeError> {
-        self.quorum()?.change(Change::Remove(id)).await.map(|_| ())
+    pub fn remove(&self, id: u64) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.quorum()?.change(Change::Remove(id)).await.map(|_| ()) })
     }
 
     /// Puts `new`, which must be running, in the place of `gone`, in one step, once it has caught up. It may have its name.
@@ -86,8 +89,8 @@ impl Member {
     ///
     /// # Errors
     /// `Refused` if the new one's id or name was given to another.
-    pub async fn replace(&self, gone: u64, new: MemberInfo) -> Result<(), ChangeError> {
-        self.quorum()?.change(Change::Replace { gone, new }).await.map(|_| ())
+    pub fn replace(&self, gone: u64, new: MemberInfo) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.quorum()?.change(Change::Replace { gone, new }).await.map(|_| ()) })
     }
 
     /// Asks the leader to hand over to `to`, or to any other voter. It has happened when `leadership` says so.
@@ -112,11 +115,13 @@ impl Member {
     }
 
     /// Answers a frame that member `from` sent over its transport. Never fails and never panics, whatever the bytes.
-    pub async fn serve(&self, from: u64, frame: Bytes) -> Bytes {
-        match &self.kind {
-            Kind::Quorum(quorum) => quorum.serve(from, frame).await,
-            Kind::Alone(_) => Bytes::new(),
-        }
+    pub fn serve(&self, from: u64, frame: Bytes) -> BoxFuture<'_, Bytes> {
+        Box::pin(async move {
+            match &self.kind {
+                Kind::Quorum(quorum) => quorum.serve(from, frame).await,
+                Kind::Alone(_) => Bytes::new(),
+            }
+        })
     }
 
     /// Puts the command into the log and waits for what came of it, trying again while that is in doubt, for some seconds.

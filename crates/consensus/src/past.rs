@@ -128,7 +128,7 @@ enum Place {
     /// From memory.
     Live(Watcher),
     /// From the log, everything up to this revision has been given. The walk is lost if its reader was dropped in between.
-    Past(Revision, Option<Walk>),
+    Past(Revision, Option<Box<Walk>>),
 }
 
 impl Watch {
@@ -157,7 +157,8 @@ impl Watch {
                     }
                 }
                 Place::Past(..) => {
-                    let batch = self.read_on().await?;
+                    // In a box, because every watcher creates the future of `next` for every event.
+                    let batch = Box::pin(self.read_on()).await?;
                     if !batch.events.is_empty() {
                         return Ok(batch);
                     }
@@ -182,7 +183,7 @@ impl Watch {
             Some(mut walk) => {
                 let on = move |history: &History| {
                     walk.extend(history.applied());
-                    some(walk)
+                    some(*walk)
                 };
                 read(&self.room, history, on).await
             }
@@ -198,7 +199,7 @@ impl Watch {
         };
         let through = through.max(cursor);
         let wanted: Vec<Arc<Event>> = events.into_iter().filter(|event| self.interest.wants(event)).collect();
-        self.place = Place::Past(through, Some(walk));
+        self.place = Place::Past(through, Some(Box::new(walk)));
         Ok(Batch { events: wanted, through })
     }
 

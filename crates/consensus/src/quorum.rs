@@ -6,7 +6,8 @@ use crate::frame::Request;
 use crate::frame::{Answer, Change};
 use crate::keep::Keeper;
 use crate::limits::{
-    APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, MEMBERSHIP_WAIT_MAX, RETRY_PAUSE, SNAPSHOT_CHUNK_WAIT_MAX,
+    APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, HEARTBEAT_SKIP_MS, MEMBERSHIP_WAIT_MAX, RETRY_PAUSE,
+    SNAPSHOT_CHUNK_WAIT_MAX,
 };
 use crate::lines::{LogLine, lines};
 use crate::log::Log;
@@ -126,6 +127,7 @@ pub(crate) fn config(tuning: &Tuning) -> Config {
     Config {
         cluster_name: "rutter".into(),
         heartbeat_interval: HEARTBEAT_MS,
+        heartbeat_min_interval: Some(HEARTBEAT_SKIP_MS),
         election_timeout_min: ELECTION_MS.0,
         election_timeout_max: ELECTION_MS.1,
         max_payload_entries: APPEND_ENTRIES_MAX,

@@ -2,8 +2,8 @@
 //! again with the same id while the outcome is in doubt. It never says that nothing happened when something may have.
 use crate::frame::{Answer, Request};
 use crate::limits::{
-    BATCH_BYTES_MAX, BATCHES_IN_FLIGHT_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX, QUEUE_COMMANDS_MAX, RETRY_PAUSE,
-    SUBMIT_PATIENCE,
+    BATCH_BYTES_LARGE, BATCH_BYTES_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX, LARGE_BATCHES_IN_FLIGHT_MAX,
+    QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_PATIENCE,
 };
 use crate::machine::Raft;
 use crate::peers::Peers;
@@ -67,6 +67,21 @@ struct Group {
     /// Another member sent them here as the leader; they are not sent on.
     forwarded: bool,
     verdict: oneshot::Sender<Verdict>,
+}
+
+impl Group {
+    /// Why member `me` can neither propose nor forward these commands under `lead`.
+    fn refusal(&self, me: u64, lead: Leadership) -> Option<&'static str> {
+        if self.epoch.is_some_and(|epoch| !lead.here || lead.term != epoch) {
+            return Some("this member no longer leads in that term");
+        }
+        match lead.leader {
+            _ if lead.here => None,
+            None => Some("there is no leader"),
+            Some(leader) if leader == me => Some("the leader is not ready yet"),
+            Some(_) => self.forwarded.then_some("this member does not lead"),
+        }
+    }
 }
 
 /// The way into the log.
@@ -223,11 +238,12 @@ impl Batcher {
                 None => self.next(&mut flying).await,
             };
             let Some(first) = first else { break };
-            let batch = self.gather(first);
-            if let Some(flight) = self.send(batch).await {
-                flying.push(flight);
-            }
-            while flying.len() >= BATCHES_IN_FLIGHT_MAX {
+            let lead = self.room.leadership();
+            let batch = self.gather(lead, first);
+            let large = batch.iter().map(|group| group.bytes).sum::<usize>() >= BATCH_BYTES_LARGE;
+            flying.extend(self.send(lead, batch).await);
+            // An entry costs as much CPU as a dozen commands, so the next one collects commands until this one is applied.
+            while flying.len() >= if large { LARGE_BATCHES_IN_FLIGHT_MAX } else { 1 } {
                 flying.next().await;
             }
         }
@@ -243,16 +259,18 @@ impl Batcher {
         .await
     }
 
-    /// Everything that waits and may go together with `first`.
-    fn gather(&mut self, first: Group) -> Vec<Group> {
-        let (mut bytes, mut commands) = (first.bytes, first.commands.len());
-        let (epoch, forwarded) = (first.epoch, first.forwarded);
-        let mut batch = vec![first];
-        while let Ok(group) = self.queue.try_recv() {
+    /// `first` and the groups that wait behind it, as many as fit into one entry. Groups that cannot go under `lead` are refused.
+    fn gather(&mut self, lead: Leadership, first: Group) -> Vec<Group> {
+        let (mut batch, mut bytes, mut commands) = (Vec::new(), 0, 0);
+        let waiting = std::iter::from_fn(|| self.queue.try_recv().ok());
+        for group in std::iter::once(first).chain(waiting) {
+            if let Some(why) = group.refusal(self.me, lead) {
+                tell(vec![group.verdict], &Verdict::NotTaken(why.into()));
+                continue;
+            }
             bytes += group.bytes;
             commands += group.commands.len();
-            let alike = group.epoch == epoch && group.forwarded == forwarded;
-            if !alike || bytes > BATCH_BYTES_MAX || commands > ENTRY_COMMANDS_MAX {
+            if !batch.is_empty() && (bytes > BATCH_BYTES_MAX || commands > ENTRY_COMMANDS_MAX) {
                 self.held = Some(group);
                 break;
             }
@@ -261,29 +279,20 @@ impl Batcher {
         batch
     }
 
-    /// Sends a batch on its way; `None` if it was refused on the spot.
-    async fn send(&mut self, batch: Vec<Group>) -> Option<Flight> {
-        let lead = self.room.leadership();
-        let (epoch, forwarded) = batch.first().map(|group| (group.epoch, group.forwarded))?;
+    /// Proposes a batch, or forwards it to the leader; `None` if it is empty or was refused at once.
+    async fn send(&mut self, lead: Leadership, batch: Vec<Group>) -> Option<Flight> {
         let mut commands = Vec::new();
         let mut callers = Vec::with_capacity(batch.len());
         for group in batch {
             commands.extend(group.commands);
             callers.push(group.verdict);
         }
-        let refuse = |callers: Vec<oneshot::Sender<Verdict>>, why: &str| {
-            tell(callers, &Verdict::NotTaken(why.into()));
+        if callers.is_empty() {
             None
-        };
-        if epoch.is_some_and(|epoch| !lead.here || lead.term != epoch) {
-            return refuse(callers, "this member no longer leads in that term");
-        }
-        match lead.leader {
-            _ if lead.here => self.propose(lead.term, commands, callers).await,
-            None => refuse(callers, "there is no leader"),
-            Some(leader) if leader == self.me => refuse(callers, "the leader is not ready yet"),
-            Some(_) if forwarded => refuse(callers, "this member does not lead"),
-            Some(leader) => self.forward(lead, leader, commands, callers),
+        } else if lead.here {
+            self.propose(lead.term, commands, callers).await
+        } else {
+            self.forward(lead, lead.leader?, commands, callers)
         }
     }
 

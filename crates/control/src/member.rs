@@ -13,6 +13,7 @@ use api::revision::Millis;
 use apiserver::http::{Identity as ServerIdentity, Server};
 use apiserver::server::ApiServer;
 use consensus::{Health, Member, MemberInfo, Tuning};
+use futures::future::BoxFuture;
 use link::authority::{Authority, Holder, Identity};
 use link::error::LinkError;
 use link::quic::Endpoint;
@@ -39,76 +40,78 @@ pub struct Running {
 ///
 /// # Errors
 /// One line that says what is in the way.
-pub async fn start(config: &Config) -> Result<Running, ControlError> {
-    link::peer::check_name(&config.name)?;
-    let directory = Directory::open(&config.dir)?;
-    let (mut identity, credentials) = match directory.identity(&config.name)? {
-        Some((identity, credentials)) => {
-            check(config, &identity, credentials.authority_pem())?;
-            (identity, credentials)
+pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, ControlError>> {
+    Box::pin(async move {
+        link::peer::check_name(&config.name)?;
+        let directory = Directory::open(&config.dir)?;
+        let (mut identity, credentials) = match directory.identity(&config.name)? {
+            Some((identity, credentials)) => {
+                check(config, &identity, credentials.authority_pem())?;
+                (identity, credentials)
+            }
+            None => begin(config, &directory).await?,
+        };
+        let others = crate::trust::others(config)?;
+        let now = Millis(rt::wall());
+        let cluster: Arc<str> = identity.cluster.as_str().into();
+        let (own, secret) = proof(&identity.name, &credentials, now)?;
+        let taken = |why: &LinkError| matches!(why, LinkError::Taken { .. });
+        let endpoint = held::take(taken, || Endpoint::serve(config.link, &own, secret)).await?;
+        let link = endpoint.local_address()?;
+        let locked = |why: &DiskError| matches!(why, DiskError::Locked(_));
+        let disk = held::take(locked, || RealDisk::open(&directory.log())).await;
+        let disk = Arc::new(disk.map_err(|why| ControlError::Log(why.to_string()))?);
+        let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
+        if identity.entered && log.reader().last().is_none() && log.purged().is_none() {
+            // What it acknowledged is gone: it must neither vote nor, if it was the first, found another cluster of this name.
+            let place = directory.log().display().to_string();
+            return Err(ControlError::Lost(format!("{place}: the log of this member is gone")));
         }
-        None => begin(config, &directory).await?,
-    };
-    let others = crate::trust::others(config)?;
-    let now = Millis(rt::wall());
-    let cluster: Arc<str> = identity.cluster.as_str().into();
-    let (own, secret) = proof(&identity.name, &credentials, now)?;
-    let taken = |why: &LinkError| matches!(why, LinkError::Taken { .. });
-    let endpoint = held::take(taken, || Endpoint::serve(config.link, &own, secret)).await?;
-    let link = endpoint.local_address()?;
-    let locked = |why: &DiskError| matches!(why, DiskError::Locked(_));
-    let disk = held::take(locked, || RealDisk::open(&directory.log())).await;
-    let disk = Arc::new(disk.map_err(|why| ControlError::Log(why.to_string()))?);
-    let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
-    if identity.entered && log.reader().last().is_none() && log.purged().is_none() {
-        // What it acknowledged is gone: it must neither vote nor, if it was the first, found another cluster of this name.
-        let place = directory.log().display().to_string();
-        return Err(ControlError::Lost(format!("{place}: the log of this member is gone")));
-    }
-    let untouched = !identity.entered && log.reader().last().is_none() && log.purged().is_none();
-    let listener = SocketAddr::new(config.api.ip(), config.api.port());
-    let info = MemberInfo {
-        id: identity.id,
-        name: identity.name.clone(),
-        link: config.advertise_link.clone().unwrap_or_else(|| link.to_string()),
-        api: config.advertise_api.clone().unwrap_or_else(|| listener.to_string()),
-    };
-    let checkpoints: Arc<dyn consensus::CheckpointStore> = Arc::new(Checkpoints::open(directory.state()));
-    let given = Given {
-        info: info.clone(),
-        identity: identity.clone(),
-        authority: match credentials {
-            Credentials::Authority(authority) => Some(authority),
-            Credentials::Joining(_) => None,
-        },
-        log,
-        disk,
-        checkpoints: Some(checkpoints),
-        sessions: Arc::new(endpoint.clone()),
-        tuning: Tuning { keep: config.keep, ..Tuning::default() },
-        audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
-        others,
-    };
-    let mut wired = match wire(given).await {
-        // Several joined at once, and one of them was faster: nothing was ever acknowledged here, so it may begin anew.
-        Err(ControlError::NoPlace(why)) if untouched => {
-            directory.forget()?;
-            return Err(ControlError::NoPlace(why));
+        let untouched = !identity.entered && log.reader().last().is_none() && log.purged().is_none();
+        let listener = SocketAddr::new(config.api.ip(), config.api.port());
+        let info = MemberInfo {
+            id: identity.id,
+            name: identity.name.clone(),
+            link: config.advertise_link.clone().unwrap_or_else(|| link.to_string()),
+            api: config.advertise_api.clone().unwrap_or_else(|| listener.to_string()),
+        };
+        let checkpoints: Arc<dyn consensus::CheckpointStore> = Arc::new(Checkpoints::open(directory.state()));
+        let given = Given {
+            info: info.clone(),
+            identity: identity.clone(),
+            authority: match credentials {
+                Credentials::Authority(authority) => Some(authority),
+                Credentials::Joining(_) => None,
+            },
+            log,
+            disk,
+            checkpoints: Some(checkpoints),
+            sessions: Arc::new(endpoint.clone()),
+            tuning: Tuning { keep: config.keep, ..Tuning::default() },
+            audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
+            others,
+        };
+        let mut wired = match wire(given).await {
+            // Several joined at once, and one of them was faster: nothing was ever acknowledged here, so it may begin anew.
+            Err(ControlError::NoPlace(why)) if untouched => {
+                directory.forget()?;
+                return Err(ControlError::NoPlace(why));
+            }
+            wired => wired?,
+        };
+        let authority = wired.authority.clone();
+        if !identity.entered {
+            identity.entered = true;
+            directory.keep(&identity, &Credentials::Authority(authority.clone()))?;
         }
-        wired => wired?,
-    };
-    let authority = wired.authority.clone();
-    if !identity.entered {
-        identity.entered = true;
-        directory.keep(&identity, &Credentials::Authority(authority.clone()))?;
-    }
-    let server = serve_api(config, &authority, &info, wired.api.clone(), now).await?;
-    wired.begin(server.address());
-    let administrator = Administrator::new(&directory, &authority, &cluster, &info, server.address());
-    administrator.begin(&wired.member, now).await?;
-    wired.tasks.push(rt::spawn("administrator", administrator.run(wired.stop.clone())));
-    tracing::info!(cluster = &*cluster, member = identity.name, api = %server.address(), %link, "member runs");
-    Ok(Running { wired, cluster, endpoint, server, link, directory, identity })
+        let server = serve_api(config, &authority, &info, wired.api.clone(), now).await?;
+        wired.begin(server.address());
+        let administrator = Administrator::new(&directory, &authority, &cluster, &info, server.address());
+        administrator.begin(&wired.member, now).await?;
+        wired.tasks.push(rt::spawn("administrator", administrator.run(wired.stop.clone())));
+        tracing::info!(cluster = &*cluster, member = identity.name, api = %server.address(), %link, "member runs");
+        Ok(Running { wired, cluster, endpoint, server, link, directory, identity })
+    })
 }
 
 impl Running {

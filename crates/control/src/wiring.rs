@@ -19,6 +19,7 @@ use apiserver::room::Parts;
 use apiserver::server::ApiServer;
 use consensus::{CheckpointStore, Member, MemberInfo, Options, Tuning};
 use controllers::controller::Controller;
+use futures::future::BoxFuture;
 use link::authority::Authority;
 use link::sessions::Sessions;
 use std::net::SocketAddr;
@@ -58,37 +59,39 @@ pub struct Wired {
 ///
 /// # Errors
 /// If its log is of no use, or the cluster does not take it.
-pub async fn wire(given: Given) -> Result<Wired, ControlError> {
-    let Given { info, identity, authority, log, disk, checkpoints, sessions, tuning, audit, others } = given;
-    let peers = Peers::new(sessions.clone(), identity.id);
-    let transport = Arc::new(peers.clone());
-    let member = Member::start(Options { info: info.clone(), log, disk, checkpoints, transport, tuning }).await?;
-    whereabouts(&member, &info)?;
-    let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()));
-    let door = Door::new(member.clone(), &identity.cluster);
-    let open = |authority: &Arc<Authority>| {
-        let nodes = nodes.clone().signing(trust::signer(authority), authority.clone());
-        door.open(nodes.clone(), authority.clone());
-        nodes
-    };
-    if let Some(authority) = &authority {
-        open(authority);
-    }
-    let stop = Stop::default();
-    let tasks = vec![rt::spawn("door", door.clone().run(sessions, stop.clone()))];
-    let authority = match authority {
-        Some(authority) if identity.founder => {
-            member.found().await.map_err(|why| ControlError::Log(why.to_string()))?;
-            authority
+pub fn wire(given: Given) -> BoxFuture<'static, Result<Wired, ControlError>> {
+    Box::pin(async move {
+        let Given { info, identity, authority, log, disk, checkpoints, sessions, tuning, audit, others } = given;
+        let peers = Peers::new(sessions.clone(), identity.id);
+        let transport = Arc::new(peers.clone());
+        let member = Member::start(Options { info: info.clone(), log, disk, checkpoints, transport, tuning }).await?;
+        whereabouts(&member, &info)?;
+        let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()));
+        let door = Door::new(member.clone(), &identity.cluster);
+        let open = |authority: &Arc<Authority>| {
+            let nodes = nodes.clone().signing(trust::signer(authority), authority.clone());
+            door.open(nodes.clone(), authority.clone());
+            nodes
+        };
+        if let Some(authority) = &authority {
+            open(authority);
         }
-        authority => enter(&member, &peers, &identity, &info, authority).await?,
-    };
-    let nodes = open(&authority);
-    let operator = Operator { door, peers };
-    let (ways, operations) = (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
-    let trust = trust::of(&authority, others);
-    let parts = Parts { nodes: ways, operator: operations, audit, trust, ..Parts::new(member.clone()) };
-    Ok(Wired { member, api: ApiServer::new(parts), operator, authority, stop, tasks })
+        let stop = Stop::default();
+        let tasks = vec![rt::spawn("door", door.clone().run(sessions, stop.clone()))];
+        let authority = match authority {
+            Some(authority) if identity.founder => {
+                member.found().await.map_err(|why| ControlError::Log(why.to_string()))?;
+                authority
+            }
+            authority => enter(&member, &peers, &identity, &info, authority).await?,
+        };
+        let nodes = open(&authority);
+        let operator = Operator { door, peers };
+        let (ways, operations) = (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
+        let trust = trust::of(&authority, others);
+        let parts = Parts { nodes: ways, operator: operations, audit, trust, ..Parts::new(member.clone()) };
+        Ok(Wired { member, api: ApiServer::new(parts), operator, authority, stop, tasks })
+    })
 }
 
 impl Wired {

@@ -39,6 +39,7 @@ use crate::service::userspace::Userspace;
 use crate::shim::protocol::Engine;
 use crate::volume::{Directory, Volumes};
 use dial::dial;
+use futures::future::BoxFuture;
 use identity::Kept;
 use link::authority::pin;
 use link::error::LinkError;
@@ -154,41 +155,43 @@ impl Agent {
     ///
     /// # Errors
     /// In one line that says what to mend.
-    pub async fn open(config: &Config) -> Result<Self, String> {
-        directory(&config.dir)?;
-        let dir = config.dir.canonicalize().map_err(|why| format!("{}: {why}", config.dir.display()))?;
-        let lock = lock(&dir)?;
-        let kept = enter(config, &dir).await?;
-        let endpoint = Endpoint::dial(&kept.identity()).map_err(|why| why.to_string())?;
-        let towards = match kept.members.first() {
-            Some(address) => tokio::net::lookup_host(address).await.ok().and_then(|mut found| found.next()),
-            None => None,
-        };
-        let machine = Machine::look(towards, &dir);
-        let pods = pod_network(&kept.node, &dir).with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
-        let Opened { runtime, network, cni } =
-            runtime(pods, &config.runtime, &dir, &config.binary, &config.registries).await?;
-        let (network, routes) = paths(network, cni, &kept, &dir, &machine.ip, config.pod_routes);
-        let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
-        let names = names(&kept.node, &dir, &config.binary, &runtime.about());
-        let agent = Self::new(Given {
-            node: kept.node.clone(),
-            members: kept.members.clone(),
-            sessions: Arc::new(endpoint.clone()),
-            machine,
-            runtime,
-            network,
-            services,
-            routes,
-            names,
-            volumes: Arc::new(Directory::new(&dir.join("volumes"))),
-            logs: dir.join("logs"),
-        });
-        for lack in agent.tools.runtime.about().lacks {
-            tracing::warn!("{lack}");
-        }
-        let renewal = Some(Arc::new(Renewal::new(&dir, endpoint, kept, config.token.clone())));
-        Ok(Self { _lock: Some(lock), renewal, ..agent })
+    pub fn open(config: &Config) -> BoxFuture<'_, Result<Self, String>> {
+        Box::pin(async move {
+            directory(&config.dir)?;
+            let dir = config.dir.canonicalize().map_err(|why| format!("{}: {why}", config.dir.display()))?;
+            let lock = lock(&dir)?;
+            let kept = enter(config, &dir).await?;
+            let endpoint = Endpoint::dial(&kept.identity()).map_err(|why| why.to_string())?;
+            let towards = match kept.members.first() {
+                Some(address) => tokio::net::lookup_host(address).await.ok().and_then(|mut found| found.next()),
+                None => None,
+            };
+            let machine = Machine::look(towards, &dir);
+            let pods = pod_network(&kept.node, &dir).with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
+            let Opened { runtime, network, cni } =
+                runtime(pods, &config.runtime, &dir, &config.binary, &config.registries).await?;
+            let (network, routes) = paths(network, cni, &kept, &dir, &machine.ip, config.pod_routes);
+            let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
+            let names = names(&kept.node, &dir, &config.binary, &runtime.about());
+            let agent = Self::new(Given {
+                node: kept.node.clone(),
+                members: kept.members.clone(),
+                sessions: Arc::new(endpoint.clone()),
+                machine,
+                runtime,
+                network,
+                services,
+                routes,
+                names,
+                volumes: Arc::new(Directory::new(&dir.join("volumes"))),
+                logs: dir.join("logs"),
+            });
+            for lack in agent.tools.runtime.about().lacks {
+                tracing::warn!("{lack}");
+            }
+            let renewal = Some(Arc::new(Renewal::new(&dir, endpoint, kept, config.token.clone())));
+            Ok(Self { _lock: Some(lock), renewal, ..agent })
+        })
     }
 
     /// A worker on what it is given. It opens nothing: what is touched, is touched through the ports.
@@ -208,25 +211,28 @@ impl Agent {
     }
 
     /// Serves until it is dropped. Pods go on without it.
-    pub async fn run(self) {
-        let (outbox, mut mail) = mpsc::channel::<FromNode>(WORDS_MAX);
-        let (words, heard) = mpsc::channel::<ToNode>(WORDS_MAX);
-        let (happened, happenings) = mpsc::unbounded_channel();
-        if let Some(mut changes) = self.tools.runtime.events() {
-            let happened = happened.clone();
-            rt::spawn("runtime events", async move {
-                while let Some(uid) = changes.recv().await {
-                    if happened.send(Happened::Changed(uid)).is_err() {
-                        break;
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (outbox, mut mail) = mpsc::channel::<FromNode>(WORDS_MAX);
+            let (words, heard) = mpsc::channel::<ToNode>(WORDS_MAX);
+            let (happened, happenings) = mpsc::unbounded_channel();
+            if let Some(mut changes) = self.tools.runtime.events() {
+                let happened = happened.clone();
+                rt::spawn("runtime events", async move {
+                    while let Some(uid) = changes.recv().await {
+                        if happened.send(Happened::Changed(uid)).is_err() {
+                            break;
+                        }
                     }
-                }
-            });
-        }
-        let seen = Arc::new(AtomicU64::new(0));
-        let pods = Pods::new(self.tools.clone(), self.ground.clone(), self.machine.clone(), outbox, happened.clone());
-        let working = std::pin::pin!(pods.run(happenings, heard, seen.clone()));
-        let connecting = std::pin::pin!(self.connect(&words, &mut mail, &happened, &seen));
-        futures::future::select(working, connecting).await;
+                });
+            }
+            let seen = Arc::new(AtomicU64::new(0));
+            let pods =
+                Pods::new(self.tools.clone(), self.ground.clone(), self.machine.clone(), outbox, happened.clone());
+            let working = std::pin::pin!(pods.run(happenings, heard, seen.clone()));
+            let connecting = std::pin::pin!(self.connect(&words, &mut mail, &happened, &seen));
+            futures::future::select(working, connecting).await;
+        })
     }
 
     /// One session after another, for ever.
@@ -463,47 +469,50 @@ fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> Res
 ///
 /// # Errors
 /// In words, if something is still there.
-pub async fn purge(dir: &Path, binary: &Path) -> Result<Vec<String>, String> {
-    let dir = dir.canonicalize().map_err(|why| format!("{}: {why}", dir.display()))?;
-    let Some(kept) = Kept::read(&dir)? else { return Ok(Vec::new()) };
-    let _lock = lock(&dir)?;
-    let choice = match kept.runtime.parse() {
-        Ok(choice @ Choice::Cri(_)) => choice,
-        _ if dir.join("network").exists() => Choice::Oci,
-        _ => Choice::Process,
-    };
-    let Opened { runtime, network, cni } = runtime(pod_network(&kept.node, &dir), &choice, &dir, binary, &[]).await?;
-    let (network, routes) = paths(network, cni, &kept, &dir, "", Means::None);
-    let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
-    let volumes = Directory::new(&dir.join("volumes"));
-    let tools = Tools {
-        node: kept.node.clone(),
-        runtime,
-        network: network.clone(),
-        volumes: Arc::new(volumes.clone()),
-        logs: dir.join("logs"),
-    };
-    let views = tools.runtime.list(None).await.map_err(|why| why.to_string())?;
-    // A pod may have more than one sandbox.
-    let pods = views.into_iter().map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)));
-    let pods: BTreeMap<String, String> = pods.collect();
-    for uid in pods.keys() {
-        work::remove(&tools, uid, None).await?;
-    }
-    for uid in tools.volumes.uids() {
-        tools.volumes.remove(&uid)?;
-    }
-    volumes.release()?;
-    services.remove().await?;
-    routes.remove().await?;
-    if dir.join(resident::DIR).exists() {
-        name_server(&kept.node, &dir, binary, false).remove().await?;
-    }
-    if let Some(network) = network {
-        network.purge().await;
-        oci::sweep();
-    }
-    Ok(pods.into_values().collect())
+pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    Box::pin(async move {
+        let dir = dir.canonicalize().map_err(|why| format!("{}: {why}", dir.display()))?;
+        let Some(kept) = Kept::read(&dir)? else { return Ok(Vec::new()) };
+        let _lock = lock(&dir)?;
+        let choice = match kept.runtime.parse() {
+            Ok(choice @ Choice::Cri(_)) => choice,
+            _ if dir.join("network").exists() => Choice::Oci,
+            _ => Choice::Process,
+        };
+        let Opened { runtime, network, cni } =
+            runtime(pod_network(&kept.node, &dir), &choice, &dir, binary, &[]).await?;
+        let (network, routes) = paths(network, cni, &kept, &dir, "", Means::None);
+        let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
+        let volumes = Directory::new(&dir.join("volumes"));
+        let tools = Tools {
+            node: kept.node.clone(),
+            runtime,
+            network: network.clone(),
+            volumes: Arc::new(volumes.clone()),
+            logs: dir.join("logs"),
+        };
+        let views = tools.runtime.list(None).await.map_err(|why| why.to_string())?;
+        // A pod may have more than one sandbox.
+        let pods = views.into_iter().map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)));
+        let pods: BTreeMap<String, String> = pods.collect();
+        for uid in pods.keys() {
+            work::remove(&tools, uid, None).await?;
+        }
+        for uid in tools.volumes.uids() {
+            tools.volumes.remove(&uid)?;
+        }
+        volumes.release()?;
+        services.remove().await?;
+        routes.remove().await?;
+        if dir.join(resident::DIR).exists() {
+            name_server(&kept.node, &dir, binary, false).remove().await?;
+        }
+        if let Some(network) = network {
+            network.purge().await;
+            oci::sweep();
+        }
+        Ok(pods.into_values().collect())
+    })
 }
 
 #[cfg(test)]

@@ -114,8 +114,8 @@ fn perform(
         let revision = state.view.revision.next();
         let (act, object) = match &write.change {
             Change::Put(body) => {
-                let born = (uid(state.view.time, index, number, position), state.view.time);
-                let (uid, created) = before.as_ref().map_or(born, |before| (before.uid, before.created));
+                let born = || (uid(state.view.time, index, number, position), state.view.time);
+                let (uid, created) = before.as_ref().map_or_else(born, |before| (before.uid, before.created));
                 let key = before.as_ref().map_or_else(|| state.shared(&write.key), |before| before.key.clone());
                 let object = Arc::new(body.join(key, uid, created, revision));
                 state.insert(object.clone(), before.as_ref());

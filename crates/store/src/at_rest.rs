@@ -79,7 +79,7 @@ pub(crate) fn object(parts: &mut Parts<'_>) -> Result<Object, Malformed> {
         return Err(Malformed);
     }
     let facet = record::decode_facet(parts.part()?).map_err(|_| Malformed)?;
-    Ok(Object { key, uid, created, revision, bytes, hole, facet })
+    Ok(Object { hash: api::object::hash(&key, &bytes), key, uid, created, revision, bytes, hole, facet })
 }
 
 pub(crate) fn put_kept(out: &mut Vec<u8>, kept: &Kept) {

@@ -15,13 +15,13 @@ impl StateHash {
     /// The hash of a state with `object` put into it.
     #[must_use]
     pub(crate) fn with(self, object: &Object) -> Self {
-        Self(self.0.wrapping_add(object_hash(object)))
+        Self(self.0.wrapping_add(object.hash))
     }
 
     /// The hash of a state with `object` taken out of it.
     #[must_use]
     pub(crate) fn without(self, object: &Object) -> Self {
-        Self(self.0.wrapping_sub(object_hash(object)))
+        Self(self.0.wrapping_sub(object.hash))
     }
 }
 
@@ -60,8 +60,11 @@ pub const INDEXED_FIELDS: [&str; 1] = ["spec.nodeName"];
 
 /// The place of an object among those of its resource. NUL cannot stand in a name, so the order is namespace, then name.
 pub(crate) fn place(namespace: &str, name: &str) -> String {
-    format!("{namespace}\0{name}")
+    [namespace, "\0", name].concat()
 }
+
+/// The longest usual place: a DNS label, NUL, and a DNS subdomain. Looking one up allocates nothing.
+const PLACE_BYTES: usize = 63 + 1 + 253;
 
 impl View {
     /// The revision of the newest change in it.
@@ -89,7 +92,14 @@ impl View {
 
     #[must_use]
     pub fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<&Arc<Object>> {
-        self.kinds.get(resource)?.objects.get(place(namespace, name).as_str())
+        let objects = &self.kinds.get(resource)?.objects;
+        let mut buffer = [0; PLACE_BYTES];
+        let Some(at) = buffer.get_mut(..namespace.len() + 1 + name.len()) else {
+            return objects.get(place(namespace, name).as_str());
+        };
+        at[..namespace.len()].copy_from_slice(namespace.as_bytes());
+        at[namespace.len() + 1..].copy_from_slice(name.as_bytes());
+        objects.get(std::str::from_utf8(at).ok()?)
     }
 
     #[must_use]
@@ -204,7 +214,7 @@ impl View {
     /// The hash computed anew from all objects; it equals `hash` unless memory or code is at fault.
     #[must_use]
     pub fn rehash(&self) -> StateHash {
-        self.all().fold(StateHash::default(), |hash, object| hash.with(object))
+        StateHash(self.all().map(|object| api::object::hash(&object.key, &object.bytes)).fold(0, u128::wrapping_add))
     }
 
     /// Sets what a restored view stands at, once its objects are in it.
@@ -259,18 +269,4 @@ impl Part {
             })
         })
     }
-}
-
-/// The object's share of the state hash: BLAKE3 over key and bytes (which hold revision, uid and time), cut to 128 bits.
-fn object_hash(object: &Object) -> u128 {
-    let mut hasher = blake3::Hasher::new();
-    for part in [&*object.key.resource, &*object.key.namespace, &*object.key.name] {
-        hasher.update(part.as_bytes());
-        hasher.update(&[0]);
-    }
-    hasher.update(&object.bytes);
-    let hash = hasher.finalize();
-    let mut half = [0; 16];
-    half.copy_from_slice(&hash.as_bytes()[..16]);
-    u128::from_le_bytes(half)
 }

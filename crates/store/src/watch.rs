@@ -127,7 +127,10 @@ impl Ring {
     }
 
     fn after(&self, revision: Revision) -> impl DoubleEndedIterator<Item = &Arc<Event>> {
-        self.events.range(self.events.partition_point(|event| event.revision <= revision)..)
+        // A watcher that keeps up lacks at most the newest event, and needs no search.
+        let lacking = self.events.iter().rev().take(2).position(|event| event.revision <= revision);
+        let search = || self.events.partition_point(|event| event.revision <= revision);
+        self.events.range(lacking.map_or_else(search, |lacking| self.events.len() - lacking)..)
     }
 
     fn drop_while(&mut self, mut gone: impl FnMut(&Self) -> bool) {

@@ -23,6 +23,7 @@ use bytes::Bytes;
 use consensus::Watch;
 use definition::Definition;
 use futures::future::{BoxFuture, Either, select};
+use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use piece::Piece;
 use std::sync::Arc;
@@ -56,19 +57,15 @@ pub async fn watch(call: Call, options: &ListOptions) -> Result<Response, Status
         writer,
         bookmarks: options.bookmarks,
         ends,
-        timer: Box::pin(rt::sleep_until(next_look(ends, options.bookmarks))),
-        stopped: Box::pin({
-            let room = room.clone();
-            async move { room.stopped().await }
-        }),
+        alarms: FuturesUnordered::from_iter([timer(ends, options.bookmarks), stopped(room.clone()), ended(definition)]),
         waiting: Vec::new().into_iter(),
-        definition,
         last: None,
         over: false,
         room,
         ticket,
     };
-    let pieces: Pieces = Box::pin(futures::stream::unfold(stream, |mut stream| async move {
+    // `unfold` moves its state several times for each piece: a box is cheap to move.
+    let pieces: Pieces = Box::pin(futures::stream::unfold(Box::new(stream), |mut stream| async move {
         let piece = stream.next().await?;
         Some((piece, stream))
     }));
@@ -188,11 +185,9 @@ struct Stream {
     writer: Writer,
     bookmarks: bool,
     ends: rt::Instant,
-    timer: BoxFuture<'static, ()>,
-    stopped: BoxFuture<'static, ()>,
+    /// What wakes the watch besides events. In this set they are polled only when they fire, not after every event.
+    alarms: FuturesUnordered<BoxFuture<'static, Woken>>,
     waiting: std::vec::IntoIter<Arc<Event>>,
-    /// Ends with the kind.
-    definition: Definition,
     /// The revision at which the kind ended: what happened until then is still told.
     last: Option<Revision>,
     over: bool,
@@ -233,7 +228,7 @@ impl Stream {
                 return Some(piece.bytes());
             }
             if let Some(last) = self.last {
-                self.waiting = self.rest(last).await?.into_iter();
+                self.waiting = Box::pin(self.rest(last)).await?.into_iter();
                 continue;
             }
             match self.wake().await {
@@ -251,7 +246,7 @@ impl Stream {
                 }
                 Woken::Timer if rt::now() >= self.ends => return None,
                 Woken::Timer => {
-                    self.timer = Box::pin(rt::sleep_until(next_look(self.ends, self.bookmarks)));
+                    self.alarms.push(timer(self.ends, self.bookmarks));
                     if self.bookmarks && self.source.cursor().is_some() {
                         return self.bookmark(piece);
                     }
@@ -318,15 +313,23 @@ impl Stream {
     }
 
     async fn wake(&mut self) -> Woken {
-        let (next, end) = (std::pin::pin!(self.source.next()), std::pin::pin!(self.definition.end()));
-        let others = select(end, select(&mut self.stopped, &mut self.timer));
-        match select(next, others).await {
+        match select(std::pin::pin!(self.source.next()), self.alarms.next()).await {
             Either::Left((batch, _)) => Woken::Batch(batch),
-            Either::Right((Either::Left((revision, _)), _)) => Woken::Ended(revision),
-            Either::Right((Either::Right((Either::Left(_), _)), _)) => Woken::Stopped,
-            Either::Right((Either::Right((Either::Right(_), _)), _)) => Woken::Timer,
+            Either::Right((alarm, _)) => alarm.unwrap_or(Woken::Stopped),
         }
     }
+}
+
+fn timer(ends: rt::Instant, bookmarks: bool) -> BoxFuture<'static, Woken> {
+    rt::sleep_until(next_look(ends, bookmarks)).map(|()| Woken::Timer).boxed()
+}
+
+fn stopped(room: Arc<Room>) -> BoxFuture<'static, Woken> {
+    async move { room.stopped().map(|()| Woken::Stopped).await }.boxed()
+}
+
+fn ended(mut definition: Definition) -> BoxFuture<'static, Woken> {
+    async move { Woken::Ended(definition.end().await) }.boxed()
 }
 
 /// What ends a watch whose revision is no longer kept, or not for this client.

@@ -26,6 +26,7 @@ fn object(resource: &str, namespace: &str, name: &str, node: &str, revision: u64
         revision: Revision(revision),
         bytes: bytes::Bytes::new(),
         hole: (0, 0),
+        hash: 0,
         facet: Facet { fields, ..Facet::default() },
     })
 }
