@@ -1,4 +1,5 @@
 //! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+mod addresses;
 mod agent;
 mod corpus;
 mod exam;

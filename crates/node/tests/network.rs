@@ -1,5 +1,6 @@
 //! The exam that every network of pods must pass: the built-in one, and that of containerd by Debian's CNI plug-ins. Whatever is done is done by
 //! an agent that has just started, so only what stands on the machine counts. It needs root, nft and ip.
+use crate::addresses::{self, Addresses};
 use crate::ground::containerd::Containerd;
 use crate::lab::place::{Place, able, must};
 use crate::lab::{NODE, STRANGER, ask_tcp, listen, wait};
@@ -139,6 +140,18 @@ impl Host {
     }
 }
 
+impl Addresses for Host {
+    fn attach(&mut self, range: &'static str, pod: &str) -> String {
+        self.range = range;
+        self.start(pod, Vec::new());
+        self.pods.last().expect("it has started").ip.clone()
+    }
+
+    fn detach_newest(&mut self) {
+        self.stop(self.pods.len() - 1);
+    }
+}
+
 fn examine(mut host: Host) {
     host.start("one", Vec::new());
     host.start("two", Vec::new());
@@ -192,6 +205,7 @@ fn examine(mut host: Host) {
     assert_eq!(host.pods[0].ip, "10.244.203.2");
     assert_eq!(host.node.run(|| ask_tcp("10.244.203.2", 8080)), Ok(("anew".into(), "10.244.203.1".into())));
     host.stop(0);
+    addresses::check(&mut host);
     host.node.run(|| wait(host.bridge().purge()));
 }
 

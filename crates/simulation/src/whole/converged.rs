@@ -145,3 +145,6 @@ fn clean(view: &View, name: &str, machine: &Machine) -> Result<(), String> {
         None => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,32 @@
+//! The simulated pod network passes the contract test of addresses.
+use crate::addresses::{self, Addresses};
+use futures::FutureExt as _;
+use node::network::PodNetwork as _;
+use node::runtime::SandboxSpec;
+use simulation::pod_network::SimulatedPodNetwork;
+
+#[derive(Default)]
+struct Machine {
+    network: SimulatedPodNetwork,
+    pods: Vec<String>,
+}
+
+impl Addresses for Machine {
+    fn attach(&mut self, range: &'static str, pod: &str) -> String {
+        self.network.begin();
+        self.network.set_range(range).expect("a range");
+        self.pods.push(pod.into());
+        let attached = self.network.attach(pod, &SandboxSpec::default()).now_or_never().expect("it does not wait");
+        attached.expect("an address is free").ips.remove(0)
+    }
+
+    fn detach_newest(&mut self) {
+        self.network.begin();
+        self.network.detach(&self.pods.pop().expect("a pod")).now_or_never().expect("it does not wait");
+    }
+}
+
+#[test]
+fn simulated() {
+    addresses::check(&mut Machine::default());
+}
