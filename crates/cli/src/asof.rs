@@ -3,7 +3,7 @@
 use crate::client::Target;
 use crate::failure::{Failure, MISREAD};
 use crate::kubeconfig;
-use crate::verbs::Reach;
+use crate::locate::ClusterFlags;
 use api::moment::Moment;
 use futures::future::{Either, select};
 use hyper::Method;
@@ -22,7 +22,7 @@ use tokio::signal::unix::{Signal as Caught, SignalKind, signal};
 #[derive(Debug, clap::Args)]
 pub(crate) struct AsOf {
     #[command(flatten)]
-    reach: Reach,
+    cluster: ClusterFlags,
     /// A revision (48123), an age (15m, 1h30m, 2d), a time (2026-12-18T14:02:11Z), now or yesterday.
     #[arg(allow_hyphen_values = true)]
     when: String,
@@ -38,7 +38,7 @@ const BY_SIGNAL: i32 = 128;
 
 /// Runs the command and ends this process with its exit code.
 pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
-    let path = flags.reach.path();
+    let path = flags.cluster.path()?;
     let revision = revision(&path, &moment(&flags.when)?).await?;
     // From here on a signal does not end this process before the file is removed.
     let mut stop = Stop::new().map_err(|why| Failure::new(format!("signals: {why}"), "run it again"))?;

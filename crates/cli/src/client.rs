@@ -1,17 +1,20 @@
-//! An HTTPS client for the API server: what the operator's commands and the benchmarks speak. One connection, requests one after another.
+//! An HTTPS client for the API server: what the operator's commands and the benchmarks speak.
+//! A `Connection` asks one request after another: over HTTP/1.1 by itself, or as streams of a shared HTTP/2 connection.
 use crate::failure::Failure;
 use crate::kubeconfig::Kubeconfig;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::SendRequest;
+use hyper::client::conn::{http1, http2};
 use hyper::{Method, Request, Response};
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use link::anyone::Anyone;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde_json::Value;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 /// How to reach one API server.
@@ -23,13 +26,30 @@ pub(crate) struct Target {
     /// The path of the server's URL, which stands before that of each request: `/asof/48123`.
     base: String,
     token: Option<String>,
+    shared: Option<Arc<Shared>>,
+}
+
+/// HTTP/2 connections that `connect` hands out in turn.
+struct Shared {
+    connections: Vec<http2::SendRequest<Full<Bytes>>>,
+    next: AtomicUsize,
 }
 
 /// One connection.
 pub(crate) struct Connection {
-    send: SendRequest<Full<Bytes>>,
+    send: Sender,
     target: Target,
 }
+
+enum Sender {
+    Http1(http1::SendRequest<Full<Bytes>>),
+    Http2(http2::SendRequest<Full<Bytes>>),
+}
+
+/// A TCP connection, with TLS or without.
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 const NEXT: &str = "start the cluster with `rutter up`, or name another kubeconfig";
 
@@ -48,40 +68,63 @@ impl Target {
             None => (authority.to_owned(), default),
         };
         let tls = if scheme == "http" { None } else { Some(Arc::new(tls(config)?)) };
-        Ok(Self { tls, host, port, base: base.trim_end_matches('/').to_owned(), token: config.token.clone() })
+        Ok(Self {
+            tls,
+            host,
+            port,
+            base: base.trim_end_matches('/').to_owned(),
+            token: config.token.clone(),
+            shared: None,
+        })
+    }
+
+    /// The same server over `count` HTTP/2 connections, which all callers of `connect` share, as client-go's callers do.
+    pub(crate) async fn multiplexed(mut self, count: usize) -> Result<Self, Failure> {
+        if let Some(tls) = &mut self.tls {
+            Arc::make_mut(tls).alpn_protocols = vec![b"h2".to_vec()];
+        }
+        let mut connections = Vec::new();
+        for _ in 0..count.max(1) {
+            let opened = http2::handshake(TokioExecutor::new(), self.dial().await?).await;
+            let (send, connection) = opened.map_err(|why| self.unreachable(&why))?;
+            rt::spawn("http connection", connection);
+            connections.push(send);
+        }
+        Ok(Self { shared: Some(Arc::new(Shared { connections, next: AtomicUsize::new(0) })), ..self })
     }
 
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
-        let unreachable = |why: &dyn std::fmt::Display| {
-            Failure::new(format!("{}:{} cannot be reached: {why}", self.host, self.port), NEXT)
+        let send = if let Some(shared) = &self.shared {
+            let turn = shared.next.fetch_add(1, Ordering::Relaxed) % shared.connections.len();
+            Sender::Http2(shared.connections[turn].clone())
+        } else {
+            let (send, connection) =
+                http1::handshake(self.dial().await?).await.map_err(|why| self.unreachable(&why))?;
+            // The request that waits on the connection is told of its end.
+            rt::spawn("http connection", connection);
+            Sender::Http1(send)
         };
-        let tcp = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|why| unreachable(&why))?;
-        tcp.set_nodelay(true).map_err(|why| unreachable(&why))?;
-        let send = match &self.tls {
-            None => open(TokioIo::new(tcp)).await,
-            Some(tls) => {
-                let name = ServerName::try_from(self.host.clone()).map_err(|why| unreachable(&why))?;
-                let stream = tokio_rustls::TlsConnector::from(tls.clone())
-                    .connect(name, tcp)
-                    .await
-                    .map_err(|why| unreachable(&why))?;
-                open(TokioIo::new(stream)).await
-            }
-        };
-        Ok(Connection { send: send.map_err(|why| unreachable(&why))?, target: self.clone() })
+        Ok(Connection { send, target: self.clone() })
     }
-}
 
-async fn open<T>(io: T) -> Result<SendRequest<Full<Bytes>>, hyper::Error>
-where
-    T: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
-{
-    let (send, connection) = hyper::client::conn::http1::handshake(io).await?;
-    rt::spawn("http connection", async move {
-        // The request that waits on the connection is told of its end.
-        let _ = connection.await;
-    });
-    Ok(send)
+    async fn dial(&self) -> Result<TokioIo<Box<dyn Stream>>, Failure> {
+        let tcp = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|why| self.unreachable(&why))?;
+        tcp.set_nodelay(true).map_err(|why| self.unreachable(&why))?;
+        let Some(tls) = &self.tls else { return Ok(TokioIo::new(Box::new(tcp))) };
+        let name = ServerName::try_from(self.host.clone()).map_err(|why| self.unreachable(&why))?;
+        let stream = tokio_rustls::TlsConnector::from(tls.clone()).connect(name, tcp).await;
+        Ok(TokioIo::new(Box::new(stream.map_err(|why| self.unreachable(&why))?)))
+    }
+
+    /// `host:port`, with an IPv6 address in brackets.
+    fn authority(&self) -> String {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    fn unreachable(&self, why: &dyn std::fmt::Display) -> Failure {
+        Failure::new(format!("{} cannot be reached: {why}", self.authority()), NEXT)
+    }
 }
 
 fn tls(config: &Kubeconfig) -> Result<rustls::ClientConfig, Failure> {
@@ -127,11 +170,14 @@ impl Connection {
         body: Option<Bytes>,
         content_type: &str,
     ) -> Result<Response<Incoming>, Failure> {
-        let mut request = Request::builder()
-            .method(method)
-            .uri(format!("{}{path}", self.target.base))
-            .header("host", format!("{}:{}", self.target.host, self.target.port));
+        let (authority, base) = (self.target.authority(), &self.target.base);
+        let scheme = if self.target.tls.is_some() { "https" } else { "http" };
+        let mut request = match self.send {
+            Sender::Http1(_) => Request::builder().uri(format!("{base}{path}")).header("host", &authority),
+            Sender::Http2(_) => Request::builder().uri(format!("{scheme}://{authority}{base}{path}")),
+        };
         request = request
+            .method(method)
             .header("user-agent", concat!("rutter/", env!("CARGO_PKG_VERSION")))
             .header("accept", "application/json");
         if let Some(token) = &self.target.token {
@@ -143,11 +189,14 @@ impl Connection {
         let request = request
             .body(Full::new(body.unwrap_or_default()))
             .map_err(|why| Failure::new(why, "mend the server's address in the kubeconfig"))?;
-        let cut = |why: hyper::Error| {
-            Failure::new(format!("the connection to {}:{} broke: {why}", self.target.host, self.target.port), NEXT)
-        };
-        self.send.ready().await.map_err(cut)?;
-        self.send.send_request(request).await.map_err(cut)
+        let cut = |why: hyper::Error| Failure::new(format!("the connection to {authority} broke: {why}"), NEXT);
+        match &mut self.send {
+            Sender::Http1(send) => {
+                send.ready().await.map_err(cut)?;
+                send.send_request(request).await.map_err(cut)
+            }
+            Sender::Http2(send) => send.send_request(request).await.map_err(cut),
+        }
     }
 
     /// Sends a request and reads the whole response: its HTTP status and body.

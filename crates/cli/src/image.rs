@@ -1,10 +1,13 @@
 //! `rutter image`: OCI archives into the stores of the nodes below a directory, and what is there. It pulls nothing.
 use crate::failure::{Failure, Output};
-use crate::operator;
+use crate::{locate, operator};
 use ::node::image::archive;
+use ::node::image::progress::Progress;
 use ::node::image::store::Images;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Image {
@@ -16,9 +19,9 @@ pub(crate) enum Image {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Place {
-    /// The directory of `rutter up`, or of one `rutter node`.
-    #[arg(long, default_value = ".rutter")]
-    dir: PathBuf,
+    /// The directory of `rutter up`, or of one `rutter node`. Default: that of the cluster on this machine.
+    #[arg(long)]
+    dir: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -32,8 +35,9 @@ pub(crate) struct Load {
     place: Place,
 }
 
-/// Directories of nodes at or below `dir`, and their stores.
-fn stores(dir: &Path) -> Result<Vec<(String, Images)>, Failure> {
+/// Directories of nodes at or below the place, and their stores.
+fn stores(place: &Place) -> Result<Vec<(String, Images)>, Failure> {
+    let dir = &place.dir.clone().map_or_else(locate::local_nodes, Ok)?;
     let binary = std::env::current_exe()
         .map_err(|why| Failure::new(format!("this binary cannot be found: {why}"), "start it by its full path"))?;
     let below = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -43,7 +47,7 @@ fn stores(dir: &Path) -> Result<Vec<(String, Images)>, Failure> {
     if found.is_empty() {
         return Err(Failure::new(
             format!("no node has its directory at or below {}", dir.display()),
-            "name the directory of `rutter up` or of `rutter node` with --dir",
+            "name the directory of `rutter up` or of `rutter node` with --dir, and use sudo if it belongs to root",
         ));
     }
     let open = |dir: PathBuf| {
@@ -59,7 +63,8 @@ pub(crate) fn run(image: &Image, output: Output) -> Result<(), Failure> {
     let mut rows = Vec::new();
     match image {
         Image::Load(load) => {
-            for (node, images) in stores(&load.place.dir)? {
+            for (node, images) in stores(&load.place)? {
+                let images = images.with_progress(progress(node.clone(), output));
                 let loaded = archive::load(&images, &load.archive, load.name.as_deref()).map_err(|why| {
                     Failure::new(
                         why,
@@ -70,7 +75,7 @@ pub(crate) fn run(image: &Image, output: Output) -> Result<(), Failure> {
             }
         }
         Image::List(place) => {
-            for (node, images) in stores(&place.dir)? {
+            for (node, images) in stores(place)? {
                 let all =
                     images.all().map_err(|why| Failure::new(why, "see that you may read the node's directory"))?;
                 rows.extend(all.iter().map(|image| row(&node, image)));
@@ -91,6 +96,26 @@ pub(crate) fn run(image: &Image, output: Output) -> Result<(), Failure> {
         }
     });
     Ok(())
+}
+
+/// How often progress is shown. Work that ends sooner shows none.
+const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+
+/// Prints to standard error how far the loading into `node` is.
+fn progress(node: String, output: Output) -> Box<Progress> {
+    let shown = Mutex::new(rt::now());
+    Box::new(move |step, done, total| {
+        let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+        if rt::now().since(*shown) < PROGRESS_EVERY {
+            return;
+        }
+        *shown = rt::now();
+        match output {
+            Output::Json => eprintln!("{}", json!({"node": node, "step": step, "bytes": done, "totalBytes": total})),
+            Output::Text if total == 0 => eprintln!("{node}: {step}: {} MB", done / 1_000_000),
+            Output::Text => eprintln!("{node}: {step}: {} of {} MB", done / 1_000_000, total / 1_000_000),
+        }
+    })
 }
 
 fn row(node: &str, image: &::node::runtime::ImageInfo) -> Value {

@@ -20,15 +20,20 @@ pub(crate) struct Kubeconfig {
     pub(crate) token: Option<String>,
 }
 
-/// The file to read: the flag, `$KUBECONFIG`'s first, or what `rutter up` writes into its directory.
-pub(crate) fn find(flag: Option<&Path>, dir: &Path) -> PathBuf {
-    if let Some(path) = flag {
-        return path.to_owned();
-    }
-    let from_environment = std::env::var("KUBECONFIG")
-        .ok()
-        .and_then(|paths| paths.split(':').find(|path| !path.is_empty()).map(PathBuf::from));
-    from_environment.unwrap_or_else(|| dir.join("kubeconfig"))
+/// The first file of `$KUBECONFIG`.
+pub(crate) fn of_environment() -> Option<PathBuf> {
+    std::env::split_paths(&std::env::var_os("KUBECONFIG")?).find(|path| !path.as_os_str().is_empty())
+}
+
+/// `~/.kube/config`.
+pub(crate) fn of_home() -> Option<PathBuf> {
+    std::env::home_dir().map(|home| home.join(".kube/config"))
+}
+
+/// Whether the current context of the file names a cluster as Rutter names them.
+pub(crate) fn names_rutter(path: &Path) -> bool {
+    current(path)
+        .is_ok_and(|current| current.context["cluster"].as_str().is_some_and(|name| name.starts_with("rutter-")))
 }
 
 /// The current context of a file, with what it names.
@@ -50,7 +55,10 @@ fn bad(path: &Path, why: &str) -> Failure {
 
 fn current(path: &Path) -> Result<Current, Failure> {
     let text = std::fs::read_to_string(path).map_err(|why| {
-        let next = "start a cluster with `rutter up`, or name one with --kubeconfig";
+        let next = match why.kind() {
+            std::io::ErrorKind::PermissionDenied => "run the command with sudo, or see `rutter help kubeconfig`",
+            _ => "start a cluster with `rutter up`, or name one with --dir or --kubeconfig",
+        };
         Failure::new(format!("{}: {why}", path.display()), next)
     })?;
     let file: Value = serde_saphyr::from_str(&text).map_err(|why| bad(path, &format!("not a kubeconfig ({why})")))?;
@@ -96,10 +104,18 @@ pub(crate) fn present(server: &str) -> &str {
 
 /// The current context of the file as a kubeconfig of its own, whose server answers as of `revision`.
 pub(crate) fn as_of(path: &Path, revision: &str) -> Result<Value, Failure> {
+    let mut config = extract(path)?;
+    let server = &mut config["clusters"][0]["cluster"]["server"];
+    *server = format!("{}/asof/{revision}", present(server.as_str().unwrap_or_default())).into();
+    Ok(config)
+}
+
+/// The current context of the file as a kubeconfig of its own, with absolute paths: one cluster, one user, one context.
+pub(crate) fn extract(path: &Path) -> Result<Value, Failure> {
     let Current { name, context, mut cluster, mut user, folder } = current(path)?;
-    let server = cluster.get("server").and_then(Value::as_str);
-    let server = server.ok_or_else(|| bad(path, "its context names no server"))?;
-    cluster["server"] = format!("{}/asof/{revision}", present(server)).into();
+    if !cluster["server"].is_string() {
+        return Err(bad(path, "its context names no server"));
+    }
     let absolute = |value: Option<&mut Value>| {
         let Some(value) = value else { return };
         if let Some(file) = value.as_str().filter(|file| !file.is_empty())

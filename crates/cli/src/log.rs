@@ -2,21 +2,19 @@
 use crate::client::Target;
 use crate::entry;
 use crate::failure::{Failure, Output};
+use crate::locate::ClusterFlags;
 use crate::operator;
 use crate::replay;
-use crate::verbs::{Reach, text};
+use crate::verbs::text;
 use hyper::Method;
 use serde_json::Value;
-use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("dir", |flag| flag.help("The directory of `rutter up`, or of one member. If it is stopped, its files are read")))]
 pub(crate) struct Log {
     #[command(flatten)]
-    reach: Reach,
-    /// The directory of a stopped member, a real one or a simulated one: what it holds is read, and nobody is asked.
-    #[arg(long, conflicts_with_all = ["kubeconfig", "follow"])]
-    dir: Option<PathBuf>,
+    cluster: ClusterFlags,
     /// The first revision; by itself the last thousand, and all that a directory holds.
     #[arg(long)]
     from: Option<u64>,
@@ -37,7 +35,13 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
     {
         return Err(Failure::new(format!("revision {from} comes after {to}"), "give --from a smaller one than --to"));
     }
-    if let Some(dir) = &flags.dir {
+    if let Some(dir) = flags.cluster.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
+        if flags.follow {
+            return Err(Failure::new(
+                format!("no cluster runs in {}", dir.display()),
+                "start it, or leave out --follow",
+            ));
+        }
         let mut shown = false;
         replay::entries(dir, flags.from, flags.to, &mut |entry| {
             operator::print(output, entry, entry::show);
@@ -48,7 +52,7 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let target = flags.reach.target()?;
+    let target = flags.cluster.target()?;
     let (mut from, mut after, mut shown) = (flags.from, None, 0_u64);
     loop {
         let page = page(&target, from, flags.to, after).await?;

@@ -5,23 +5,27 @@ mod bench;
 mod client;
 mod control;
 mod entry;
+mod export;
 mod failure;
 mod front;
 mod image;
 mod keep;
 mod kubeconfig;
+mod locate;
 mod log;
+mod manual;
 mod node;
 mod operator;
 mod purge;
 mod replay;
 mod simulate;
+mod systemd;
 mod token;
 mod trust;
 mod up;
 mod verbs;
 
-use clap::Parser;
+use clap::{CommandFactory as _, Parser};
 use failure::{Failure, MISREAD, Output};
 use std::process::ExitCode;
 
@@ -51,12 +55,17 @@ enum Verb {
     #[command(subcommand)]
     Image(image::Image),
     /// Members, leader, log index, revision, the state hash of each member, nodes.
-    Status(verbs::Reach),
+    Status(locate::ClusterFlags),
     /// What happened: every entry with who, why and what changed.
     Log(log::Log),
     /// Runs a client, such as kubectl or k9s, on the cluster as it was: `rutter asof 15m -- kubectl get pods`.
     #[command(name = "asof")]
     AsOf(asof::AsOf),
+    /// Prints the administrator's kubeconfig, or merges it into your own.
+    ///
+    /// Only root can read the kubeconfig of the systemd service. To merge it into that of another user:
+    /// `sudo rutter kubeconfig | rutter kubeconfig --merge --kubeconfig /dev/stdin`.
+    Kubeconfig(export::Export),
     /// Folds the log of a stopped member again and says where it came to.
     Replay(replay::Replay),
     /// Runs simulated clusters under faults, each from a seed.
@@ -71,6 +80,10 @@ enum Verb {
     /// Measures the log, the API, the watches and the name server.
     #[command(subcommand)]
     Bench(bench::Bench),
+    /// Prints the completion script for a shell: `source <(rutter completion bash)`.
+    Completion { shell: clap_complete::Shell },
+    /// Writes the manual pages into a folder.
+    Manual { folder: std::path::PathBuf },
 }
 
 fn main() -> ExitCode {
@@ -127,7 +140,7 @@ fn misread(error: &clap::Error, arguments: &[String]) -> ExitCode {
         Failure::new("no verb is given", "say one of those that `rutter help` lists").print(output);
         return ExitCode::from(MISREAD);
     }
-    let verbs = <Door as clap::CommandFactory>::command();
+    let verbs = Door::command();
     let verb = arguments.iter().find(|text| verbs.find_subcommand(text).is_some());
     Failure::of_flags(error, verb.map(String::as_str)).print(output);
     ExitCode::from(MISREAD)
@@ -150,9 +163,15 @@ async fn run(door: &Door) -> Result<(), Failure> {
         Verb::Control(control) => control::run(control).await,
         Verb::Node(node) => node::run(node, door.output).await,
         Verb::Image(image) => image::run(image, door.output),
-        Verb::Status(reach) => verbs::status(reach, door.output).await,
+        Verb::Status(cluster) => verbs::status(cluster, door.output).await,
         Verb::Log(log) => log::run(log, door.output).await,
         Verb::AsOf(asof) => asof::run(asof).await,
+        Verb::Kubeconfig(export) => export::run(export, door.output),
+        Verb::Completion { shell } => {
+            manual::completion(Door::command(), *shell, door.output);
+            Ok(())
+        }
+        Verb::Manual { folder } => manual::pages(Door::command(), folder, door.output),
         Verb::Replay(replay) => replay::run(replay, door.output),
         Verb::Simulate(simulate) => simulate::run(simulate, door.output),
         Verb::Token(token) => verbs::token(token, door.output).await,

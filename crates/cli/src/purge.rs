@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Purge {
     /// The directory of a stopped `rutter up`, or of a stopped `rutter node`.
-    #[arg(long, default_value = ".rutter")]
+    #[arg(long, default_value = crate::locate::DEFAULT_DIR)]
     dir: PathBuf,
 }
 

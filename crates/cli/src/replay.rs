@@ -15,7 +15,7 @@ use store::walk::{HistoryError, Walk};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Replay {
-    /// The directory of a stopped member, or a copy of it.
+    /// The directory of a stopped `rutter up` or of a stopped member, or a copy of it.
     #[arg(long)]
     pub(crate) dir: PathBuf,
     /// The last revision to fold; by itself all that is known to be committed.
@@ -44,8 +44,22 @@ pub(crate) fn run(flags: &Replay, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The log in a member's directory, which nobody else may have open.
+/// Whether a `rutter up` or a member runs in `dir`.
+pub(crate) fn in_use(dir: &Path) -> bool {
+    crate::up::lock::held(dir) || matches!(RealDisk::look(&dir.join("log")), Err(DiskError::Locked(_)))
+}
+
+/// The log of a stopped member, and its path. Of the members of a `rutter up` it is the one that has committed the most.
 pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
+    let members = std::fs::read_dir(dir.join("members")).into_iter().flatten().flatten();
+    // `m1.old` is what a replaced member has left.
+    let members = members.map(|member| member.path()).filter(|member| member.extension().is_none());
+    let opened = members.map(|member| open_member(&member));
+    let committed = |(log, _): &(Log, String)| log.committed().map(|position| position.index);
+    opened.max_by_key(|opened| opened.as_ref().ok().map(committed)).unwrap_or_else(|| open_member(dir))
+}
+
+fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
     let place = dir.join("log");
     let shown = place.display().to_string();
     let there = std::fs::metadata(&place);
@@ -57,7 +71,7 @@ pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
     if !there.is_ok_and(|there| there.is_dir()) {
         return Err(Failure::new(
             format!("{shown} is not there"),
-            "give the directory of a stopped member, such as .rutter/members/m1",
+            "give the directory of `rutter up`, such as .rutter, or of a stopped member",
         ));
     }
     let disk = RealDisk::look(&place).map_err(|why| {

@@ -12,8 +12,9 @@ use crate::audit::AuditFlags;
 use crate::client::Target;
 use crate::failure::{Failure, Output};
 use crate::keep::KeepFlags;
+use crate::locate::{DEFAULT_DIR, Registration};
 use crate::trust::TrustFlags;
-use crate::{front, operator};
+use crate::{front, operator, systemd};
 use ::node::image::endpoint::Endpoint;
 use lock::lock;
 use members::READY_WAIT;
@@ -27,7 +28,7 @@ use tokio::net::TcpListener;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Up {
     /// Where everything is kept.
-    #[arg(long, default_value = ".rutter")]
+    #[arg(long, default_value = DEFAULT_DIR)]
     pub(crate) dir: PathBuf,
     /// Control members: 1, 3 or 5.
     #[arg(long, default_value_t = 3, value_parser = members_count)]
@@ -76,6 +77,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     }
     let dir = absolute(&up.dir)?;
     let _lock = lock(&dir)?;
+    let _registration = Registration::new(&dir);
     let say = |what: &str, text: String| match output {
         Output::Text => println!("{text}"),
         Output::Json => println!("{}", json!({"event": what, "text": text})),
@@ -98,7 +100,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         trust: up.trust.clone(),
     };
     let target = members::start(&place, &mut running, &say).await?;
-    let kubeconfig = kubeconfig::write(&place)?;
+    let environment = write_environment(&kubeconfig::write(&place)?)?;
     let members = (1..=up.members).map(|number| SocketAddr::from(([127, 0, 0, 1], up.api_port + number))).collect();
     rt::spawn("front", front::serve(listener, members));
     for number in 1..=up.nodes {
@@ -106,11 +108,32 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         running.push(Running::start(node(&place, up, number, &token))?);
     }
     await_nodes(&target, up.nodes, &mut running, &say).await?;
-    say("up", next_steps(&kubeconfig, up));
+    say("up", next_steps(&environment, up));
+    systemd::ready();
     keep::keep(running, &place, &say).await
 }
 
-fn next_steps(kubeconfig: &Path, up: &Up) -> String {
+/// Writes `env` beside the kubeconfig: a shell that reads it finds this binary, and its kubectl finds this cluster.
+fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
+    let mut text = format!("export KUBECONFIG={}\n", quoted(kubeconfig));
+    if let Some(folder) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
+        text += &format!("export PATH={}:\"$PATH\"\n", quoted(folder));
+    }
+    let path = kubeconfig.with_file_name("env");
+    std::fs::write(&path, text).map_err(|why| {
+        Failure::new(format!("{}: {why}", path.display()), "see that the directory can be written to")
+    })?;
+    Ok(path)
+}
+
+/// The path as one word of a POSIX shell.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    let plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
+    if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+fn next_steps(environment: &Path, up: &Up) -> String {
     let plain = up.runtime.as_deref().map_or(!nix::unistd::geteuid().is_root(), |runtime| runtime == "process");
     let how = if plain && up.nodes > 0 {
         "Pods are plain processes of this machine (run it as root for containers): no isolation, one network, no Services.\n"
@@ -119,15 +142,15 @@ fn next_steps(kubeconfig: &Path, up: &Up) -> String {
     };
     format!(
         "The cluster is up: {} members, {} nodes. In another terminal:\n\n  \
-         export KUBECONFIG={}\n  kubectl get nodes\n  \
+         . {}\n  kubectl get nodes\n  \
          kubectl create deployment hello --image=rutter.dev/hello --port=8080\n  \
          kubectl expose deployment hello --port=80 --target-port=8080\n  rutter status\n\n\
          {how}Ctrl-C stops it, and lets its pods run on; the same command goes on from where it was. \
          `rutter purge --dir {}` ends them and takes their networks and mounts away.",
         up.members,
         up.nodes,
-        kubeconfig.display(),
-        up.dir.display()
+        quoted(environment),
+        quoted(&up.dir)
     )
 }
 
@@ -185,6 +208,12 @@ async fn await_nodes(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn paths_are_quoted_for_the_shell() {
+        assert_eq!(quoted(Path::new("/a/.rutter")), "/a/.rutter");
+        assert_eq!(quoted(Path::new("/it's $a")), r"'/it'\''s $a'");
+    }
 
     #[test]
     fn flags_that_cannot_be_meant_are_refused() {

@@ -1,25 +1,17 @@
 //! The verbs that ask a running cluster: status, token, member. Each asks once and prints.
-use crate::client::Target;
 use crate::failure::{Failure, Output};
-use crate::{kubeconfig, operator, up};
+use crate::locate::ClusterFlags;
+use crate::{operator, up};
 use control::words::ClusterStatus;
 use hyper::Method;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
-
-/// How the cluster is found.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Reach {
-    /// As for kubectl; by itself $KUBECONFIG, else what `rutter up` wrote into ./.rutter.
-    #[arg(long)]
-    kubeconfig: Option<PathBuf>,
-}
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Token {
     #[command(flatten)]
-    reach: Reach,
+    cluster: ClusterFlags,
     /// What it lets in.
     #[arg(long, value_enum, default_value = "node")]
     role: Role,
@@ -37,35 +29,25 @@ enum Role {
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum MemberVerb {
     /// The members and how they are.
-    List(Reach),
+    List(ClusterFlags),
     /// Makes a token and says what to run on the new member's machine.
-    Add(Reach),
+    Add(ClusterFlags),
     /// Takes a member out of the quorum for ever; its name may be used by a new one.
     Remove {
         #[command(flatten)]
-        reach: Reach,
+        cluster: ClusterFlags,
         name: String,
     },
     /// Puts a new member in the place of one whose disk is lost or damaged, in one step of the quorum. A member of a running `rutter
     /// up` is replaced at once; for another this says what to run on its machine.
     Replace {
         #[command(flatten)]
-        reach: Reach,
+        cluster: ClusterFlags,
         name: String,
         /// Even if it is alive and well.
         #[arg(long)]
         force: bool,
     },
-}
-
-impl Reach {
-    pub(crate) fn path(&self) -> PathBuf {
-        kubeconfig::find(self.kubeconfig.as_deref(), Path::new(".rutter"))
-    }
-
-    pub(crate) fn target(&self) -> Result<Target, Failure> {
-        Target::new(&kubeconfig::read(&self.path())?)
-    }
 }
 
 pub(crate) fn text(value: &Value, name: &str) -> String {
@@ -76,8 +58,8 @@ pub(crate) fn text(value: &Value, name: &str) -> String {
     }
 }
 
-pub(crate) async fn status(reach: &Reach, output: Output) -> Result<(), Failure> {
-    let status = operator::status(&reach.target()?).await?;
+pub(crate) async fn status(cluster: &ClusterFlags, output: Output) -> Result<(), Failure> {
+    let status = operator::status(&cluster.target()?).await?;
     operator::print(output, &json!(status), |_| status_text(&status));
     Ok(())
 }
@@ -117,15 +99,15 @@ pub(crate) async fn token(flags: &Token, output: Output) -> Result<(), Failure> 
         Role::Member => "member",
     };
     let body = json!({"role": role, "validSeconds": flags.valid_seconds});
-    let made = operator::ask(&flags.reach.target()?, Method::POST, "token", Some(&body)).await?;
+    let made = operator::ask(&flags.cluster.target()?, Method::POST, "token", Some(&body)).await?;
     operator::print(output, &made, |made| format!("{}\n", text(made, "token")));
     Ok(())
 }
 
 pub(crate) async fn member(verb: &MemberVerb, output: Output) -> Result<(), Failure> {
     match verb {
-        MemberVerb::List(reach) => {
-            let members = operator::ask(&reach.target()?, Method::GET, "member", None).await?;
+        MemberVerb::List(cluster) => {
+            let members = operator::ask(&cluster.target()?, Method::GET, "member", None).await?;
             operator::print(output, &members, |members| {
                 let mut rows = vec![["NAME", "ID", "VOTER", "API", "LINK"].map(str::to_owned).to_vec()];
                 let all = members["members"].as_array().into_iter().flatten();
@@ -135,18 +117,19 @@ pub(crate) async fn member(verb: &MemberVerb, output: Output) -> Result<(), Fail
                 operator::columns(&rows)
             });
         }
-        MemberVerb::Add(reach) => {
-            let made = operator::ask(&reach.target()?, Method::POST, "token", Some(&json!({"role": "member"}))).await?;
+        MemberVerb::Add(cluster) => {
+            let made =
+                operator::ask(&cluster.target()?, Method::POST, "token", Some(&json!({"role": "member"}))).await?;
             operator::print(output, &made, |made| {
                 format!("On the new member's machine:\n\n{}", join_text(made, "NAME"))
             });
         }
-        MemberVerb::Remove { reach, name } => {
+        MemberVerb::Remove { cluster, name } => {
             let removed =
-                operator::ask(&reach.target()?, Method::POST, "member/remove", Some(&json!({"name": name}))).await?;
+                operator::ask(&cluster.target()?, Method::POST, "member/remove", Some(&json!({"name": name}))).await?;
             operator::print(output, &removed, |_| format!("member {name} is removed; its directory may be deleted\n"));
         }
-        MemberVerb::Replace { reach, name, force } => replace(reach, name, *force, output).await?,
+        MemberVerb::Replace { cluster, name, force } => replace(cluster, name, *force, output).await?,
     }
     Ok(())
 }
@@ -154,12 +137,12 @@ pub(crate) async fn member(verb: &MemberVerb, output: Output) -> Result<(), Fail
 /// How long a new member may take to have the vote of the old.
 const REPLACE_MAX: Duration = Duration::from_secs(90);
 
-async fn replace(reach: &Reach, name: &str, force: bool, output: Output) -> Result<(), Failure> {
-    let target = reach.target()?;
+async fn replace(cluster: &ClusterFlags, name: &str, force: bool, output: Output) -> Result<(), Failure> {
+    let target = cluster.target()?;
     let body = json!({"name": name, "force": force});
     let made = operator::ask(&target, Method::POST, "member/replace", Some(&body)).await?;
     // `up` keeps the kubeconfig where it keeps everything.
-    let dir = reach.path().parent().map(Path::to_owned).filter(|dir| up::replace::runs(dir, name));
+    let dir = cluster.path()?.parent().map(Path::to_owned).filter(|dir| up::replace::runs(dir, name));
     let Some(dir) = dir else {
         operator::print(output, &made, |made| {
             format!(

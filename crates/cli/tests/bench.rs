@@ -72,14 +72,15 @@ fn api_and_watch() {
         assert_numbers(&found[operation], &["resident_bytes", "clients", "size"]);
         assert_eq!(found[operation]["errors"], 0, "{operation}: {found}");
     }
-    let watch = &found["watch"];
-    assert_numbers(watch, &SUMMARY);
-    assert_numbers(watch, &["resident_per_watcher_bytes"]);
-    assert_eq!(
-        (&watch["operations"], &watch["errors"]),
-        (&80.into(), &0.into()),
-        "every watcher saw every change: {found}"
-    );
+    let shared = ["--http", "2", "--connections", "2", "--operation", "create,watch", "--watchers", "4"];
+    let shared = bench(&[&words[..], &shared].concat());
+    assert_eq!((&shared["create"]["errors"], &shared["create"]["http"]), (&0.into(), &2.into()), "{shared}");
+    for watch in [&found["watch"], &shared["watch"]] {
+        assert_numbers(watch, &SUMMARY);
+        assert_numbers(watch, &["resident_per_watcher_bytes"]);
+        let seen = (&watch["operations"], &watch["errors"]);
+        assert_eq!(seen, (&80.into(), &0.into()), "every watcher saw every change: {watch}");
+    }
 }
 
 #[test]

@@ -36,9 +36,15 @@ const WRONG: &[(&str, i32, &str)] = &[
     ("up --dir d --nodes 2 --runtime cri=/c.sock", 1, "--nodes"),
     ("member replace", 2, "NAME"),
     ("member remove m1 --force", 2, "--force"),
-    ("member add", 1, "rutter up"),
+    ("member add --dir none", 1, "rutter up"),
     ("token --valid-seconds soon", 2, "--valid-seconds"),
-    ("status", 1, "rutter up"),
+    ("status --dir none", 1, "rutter up"),
+    ("status --dir d --kubeconfig k", 2, "cannot be used with"),
+    ("kubeconfig --dir none --merge", 1, "rutter up"),
+    ("image list --dir none", 1, "--dir"),
+    ("completion dos", 2, "bash"),
+    ("manual /proc/none", 1, "may write"),
+    ("bench api --http 3", 2, "--http"),
     ("asof 15m", 2, "COMMAND"),
     ("status --kubeconfig none", 1, "none"),
     ("log --from 5 --to 3", 1, "--from"),
@@ -47,7 +53,7 @@ const WRONG: &[(&str, i32, &str)] = &[
     ("replay --dir none", 1, "stopped member"),
     ("purge --dir none", 1, "there is no such directory"),
     ("log --dir none", 1, "stopped member"),
-    ("log --dir none --follow", 2, "cannot be used with"),
+    ("log --dir none --follow", 1, "leave out --follow"),
     ("simulate --runs 0", 2, "--runs"),
     ("simulate --from none", 1, "stopped member"),
     ("simulate --from none --nodes 2", 2, "cannot be used with"),
@@ -144,4 +150,27 @@ fn help_and_version_are_no_errors() {
         assert!(output.status.success() && !output.stdout.is_empty(), "rutter {line}");
     }
     assert_eq!(run("").status.code(), Some(2));
+}
+
+#[test]
+fn completion_and_manual_pages_know_the_flags() {
+    for shell in ["bash", "zsh", "fish"] {
+        assert!(text(&run(&format!("completion {shell}")).stdout).contains("pod-routes"), "{shell}");
+    }
+    let dir = tempfile::tempdir().expect("a directory");
+    assert!(run(&format!("manual {}", dir.path().display())).status.success());
+    let page = std::fs::read_to_string(dir.path().join("rutter-member-replace.1")).expect("a page");
+    assert!(page.contains(r"\-\-force") && dir.path().join("rutter.1").exists(), "{page}");
+}
+
+#[test]
+fn a_sweep_goes_on_after_a_failure_and_lists_every_seed() {
+    let scenario = tempfile::NamedTempFile::new().expect("a file");
+    let impossible = "members 1\nnodes 1\nfor 1s\nfaults none\nexpect at least 9999 evictions granted\n";
+    std::fs::write(&scenario, impossible).expect("writes");
+    let output =
+        run(&format!("simulate --seed 71 --runs 3 --threads 1 --keep-going --scenario {}", scenario.path().display()));
+    let said = text(&output.stderr);
+    let last = said.lines().last().unwrap_or_default();
+    assert!(!output.status.success() && ["71", "72", "73"].iter().all(|seed| last.contains(seed)), "{said}");
 }

@@ -33,7 +33,8 @@ impl Machines {
 
     /// The words of a line, with what they stand for on the machine `name`.
     fn words(&self, line: &str, name: &str) -> Vec<String> {
-        let mut line = line.replace("/var/lib/rutter", &self.home(name).display().to_string());
+        let home = self.home(name).display().to_string();
+        let mut line = line.replace("/var/lib/rutter-member", &home).replace("/var/lib/rutter-node", &home);
         for (word, address) in ADDRESSES {
             line = line.replace(word, address);
         }
@@ -121,7 +122,7 @@ fn told(machines: &Machines, text: &str, name: &str) -> String {
     let command = text.split("  rutter control").nth(1).expect("a command");
     let lines: Vec<&str> = command.lines().take_while(|line| !line.trim().is_empty()).collect();
     let line = format!("rutter control{}", lines.join(" ").replace('\\', " "));
-    line.replace("NAME", name).replace("DIR", "/var/lib/rutter")
+    line.replace("NAME", name).replace("DIR", "/var/lib/rutter-member")
 }
 
 #[test]
@@ -135,7 +136,7 @@ fn every_line_of_the_section_does_what_it_says() {
         println!("{line}");
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["export", named] => {
-                let path = named.strip_prefix("KUBECONFIG=/var/lib/rutter/").expect("the founder's kubeconfig");
+                let path = named.strip_prefix("KUBECONFIG=/var/lib/rutter-member/").expect("the founder's kubeconfig");
                 machines.kubeconfig = machines.home("m1").join(path);
                 assert!(machines.kubeconfig.exists(), "{line}");
             }

@@ -17,6 +17,7 @@ mod hosts;
 #[path = "../src/kubeconfig.rs"]
 mod kubeconfig;
 mod kubectl;
+mod locate;
 mod machines;
 mod members;
 mod network;

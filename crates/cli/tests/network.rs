@@ -3,7 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::client;
-use crate::cluster::{eventually, rutter, text};
+use crate::cluster::{any_kubectl, eventually, rutter, text};
 use crate::hosts::ground::Ground;
 use crate::hosts::ground::place::{Place, must};
 use crate::kubeconfig;
@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICE: &str = "10.96.7.7";
+const HOST_PORT: u16 = 9001;
 /// Bytes that only pass if the links of pods know what the tunnel takes.
 const LARGE: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -32,6 +33,45 @@ struct Machines {
 }
 
 impl Machines {
+    /// Hosts for three nodes, and a member that runs. `None` without root.
+    fn new() -> Option<Self> {
+        let ground = Ground::open(&["m1", "n1", "n2", "n3"])?;
+        for host in ["n1", "n2", "n3"] {
+            // A machine without a default route sends nothing to a Service's address.
+            ground.run(host, || must("ip route add default dev eth0"));
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut machines = Self { ground, dir, running: BTreeMap::new(), pods: BTreeMap::new() };
+        machines.member(&["--found"]);
+        Some(machines)
+    }
+
+    /// Runs kubectl on the member's host; its output if it succeeds.
+    fn kubectl(&self, arguments: &str) -> Option<String> {
+        let mut command = Command::new(any_kubectl());
+        command.args(arguments.split_whitespace()).env("KUBECONFIG", self.kubeconfig()).env("HOME", self.dir.path());
+        let output = self.ground.run("m1", move || command.output()).expect("kubectl runs");
+        output.status.success().then(|| text(&output.stdout))
+    }
+
+    /// Waits until a node has a condition of this type and an event with this reason, and both hold `words`.
+    fn reports(&self, condition: &str, reason: &str, words: &str) {
+        let conditions =
+            format!("get nodes -o jsonpath={{.items[*].status.conditions[?(@.type==\"{condition}\")].message}}");
+        for asked in [conditions, format!("get events -A --field-selector reason={reason}")] {
+            eventually(&format!("{asked} says {words}"), || self.kubectl(&asked).filter(|said| said.contains(words)));
+        }
+    }
+
+    /// Waits until the host has, or no longer has, a route to another machine's pods; how long that took.
+    fn routed(&self, host: &str, wanted: bool) -> Duration {
+        let started = Instant::now();
+        eventually("the routes change", || {
+            let routes = self.ground.run(host, || Command::new("ip").arg("route").output()).expect("ip runs");
+            (text(&routes.stdout).contains(" via ") == wanted).then(|| started.elapsed())
+        })
+    }
+
     fn home(&self, host: &str) -> PathBuf {
         self.dir.path().join(host)
     }
@@ -102,7 +142,7 @@ impl Machines {
 
     /// A pod on the node that runs on the host; its network answers as `answer` does.
     fn pod(&mut self, name: &'static str, node: &str, host: &str) {
-        let container = json!({"name": "c", "image": "rutter.dev/hello"});
+        let container = json!({"name": "c", "image": "rutter.dev/hello", "ports": [{"containerPort": 9000, "hostPort": HOST_PORT}]});
         let spec = json!({"nodeName": node, "terminationGracePeriodSeconds": 1, "containers": [container]});
         let pod = json!({"metadata": {"name": name, "labels": {"app": "web"}}, "spec": spec});
         eventually("the pod is taken", || self.ask(Method::POST, PODS, Some(&pod)).ok());
@@ -131,7 +171,7 @@ impl Machines {
 
     /// Both pods reach each other and the Service, over TCP and UDP, and are seen as who they are; so are the machines.
     fn all_is_reached(&self, what: &str, pods: [(&str, &str); 2]) {
-        for ((from, host), (to, _)) in [(pods[0], pods[1]), (pods[1], pods[0])] {
+        for ((from, host), (to, other)) in [(pods[0], pods[1]), (pods[1], pods[0])] {
             let (ip, own) = (self.ip(to), self.ip(from));
             let seen = |who: &str| Ok((to.to_owned(), who.to_owned()));
             assert_eq!(self.in_pod(from, || tcp(ip, 9000)), seen(own), "{what}: {from} to {to}");
@@ -142,6 +182,11 @@ impl Machines {
                 seen(&gateway),
                 "{what}: the machine of {from} to {to}"
             );
+            let by_host_port = self.in_pod(from, || tcp(self.ground.address(other), HOST_PORT));
+            assert_eq!(by_host_port.map(|answer| answer.0).as_deref(), Ok(to), "{what}: {from} to a host port");
+            let lookup = ["nslookup", "-type=a", "web.default.svc.cluster.local", &gateway];
+            let found = self.in_pod(from, || Command::new("busybox").args(lookup).output()).expect("busybox runs");
+            assert!(text(&found.stdout).contains(SERVICE), "{what}: {from} asks for the name: {found:?}");
             for ask in [tcp, udp] {
                 let answers: BTreeSet<_> =
                     (0..20).map(|_| self.in_pod(from, || ask(SERVICE, 80)).expect("an answer")).collect();
@@ -223,16 +268,10 @@ fn udp(ip: &str, port: u16) -> Answer {
 #[test]
 fn pods_of_all_hosts_share_one_network() {
     let started = Instant::now();
-    let Some(ground) = Ground::open(&["m1", "n1", "n2", "n3"]) else { return };
-    for host in ["n1", "n2", "n3"] {
-        // Whoever has no way out of his machine sends nothing to a Service's address.
-        ground.run(host, || must("ip route add default dev eth0"));
-    }
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut machines = Machines { ground, dir, running: BTreeMap::new(), pods: BTreeMap::new() };
-    machines.member(&["--found"]);
+    let Some(mut machines) = Machines::new() else { return };
     machines.node("n1", "n1");
     machines.node("n2", "n2");
+    println!("a route to the new node after {:?}", machines.routed("n1", true));
     let ports = json!([{"name": "tcp", "port": 80, "targetPort": 9000}, {"name": "udp", "port": 80, "targetPort": 9000, "protocol": "UDP"}]);
     let service = json!({"metadata": {"name": "web"}, "spec": {"clusterIP": SERVICE, "selector": {"app": "web"}, "ports": ports}});
     machines.ask(Method::POST, "/api/v1/namespaces/default/services", Some(&service)).expect("a Service");
@@ -255,13 +294,13 @@ fn pods_of_all_hosts_share_one_network() {
     // Another machine takes the name of one that leaves; the old one's pods still run, and nobody hears them.
     machines.kill("n2");
     eventually("the Node is deleted", || machines.ask(Method::DELETE, "/api/v1/nodes/n2", None).ok());
-    let gone = Instant::now();
+    println!("no route to the deleted node after {:?}", machines.routed("n1", false));
     eventually("the old machine's pod is not heard any more", || {
         machines.in_pod("two", || tcp(machines.ip("one"), 9000)).err()
     });
-    println!("{:?} after the Node was deleted its pods are not heard", gone.elapsed());
     eventually("the pod is gone", || machines.ask(Method::GET, &format!("{PODS}/two"), None).err());
     machines.node("n3", "n2");
+    println!("a route to the replaced node after {:?}", machines.routed("n1", true));
     machines.pod("three", "n2", "n3");
     eventually("the Service leads to the new pod", || {
         let answers: Vec<Answer> = (0..20).map(|_| machines.in_pod("one", || udp(SERVICE, 80))).collect();
@@ -269,4 +308,41 @@ fn pods_of_all_hosts_share_one_network() {
     });
     machines.all_is_reached("on another machine", [("one", "n1"), ("three", "n3")]);
     println!("{:?}: another machine has the name", started.elapsed());
+}
+
+#[test]
+fn the_application_of_the_readme_answers_from_two_machines() {
+    let Some(mut machines) = Machines::new() else { return };
+    machines.node("n1", "n1");
+    machines.node("n2", "n2");
+    let taints = "get nodes n1 n2 -o jsonpath={.items[*].spec.taints}";
+    eventually("both nodes take pods", || machines.kubectl(taints).filter(|taints| !taints.contains("key")));
+    let section = include_str!("../../../README.md").split("## More machines").nth(1).expect("the section");
+    let block = section.split("```").nth(3).expect("its second block");
+    let lines: Vec<&str> = block.lines().filter_map(|line| line.strip_prefix("kubectl ")?.split('#').next()).collect();
+    let (ask, before) = lines.split_last().expect("commands");
+    before.iter().for_each(|line| drop(machines.kubectl(line).expect(line)));
+    for node in [" n1", " n2"] {
+        eventually(&format!("a pod of{node} answers"), || machines.kubectl(ask).filter(|page| page.contains(node)));
+    }
+}
+
+#[test]
+fn a_node_reports_what_impairs_its_network_in_a_condition_and_an_event() {
+    let Some(mut machines) = Machines::new() else { return };
+    let _taken = machines.ground.run("n1", || UdpSocket::bind("0.0.0.0:53")).expect("the port is free");
+    machines.ground.run("n2", || {
+        must("nft add table ip firewall");
+        must("nft add chain ip firewall input { type filter hook input priority 0 ; }");
+        must("nft add rule ip firewall input udp dport 8472 drop");
+    });
+    machines.ground.run("n3", || must("ip address add 10.244.2.77/24 dev eth0"));
+    for node in ["n1", "n2", "n3"] {
+        machines.node(node, node);
+        let range = format!("get node {node} -o jsonpath={{.spec.podCIDR}}");
+        eventually("the node has a range", || machines.kubectl(&range).filter(|range| !range.is_empty()));
+    }
+    machines.reports("DNSUnavailable", "DNSImpaired", "53");
+    machines.reports("NetworkUnavailable", "NetworkImpaired", "10.244.2.0/24");
+    machines.reports("NetworkUnavailable", "NetworkImpaired", "8472");
 }

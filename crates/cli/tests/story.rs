@@ -13,7 +13,7 @@ fn tour() -> Vec<String> {
         std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../README.md")).expect("README.md");
     let blocks = readme.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let lines = blocks.flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.filter(|line| !line.starts_with("export")).map(str::to_owned).collect()
+    lines.filter(|line| !line.starts_with(". ")).map(str::to_owned).collect()
 }
 
 fn shell(cluster: &Cluster, line: &str) -> String {
@@ -201,4 +201,15 @@ fn an_image_from_a_private_registry() {
     let page = eventually("the Service answers", || get(&format!("http://{ip}/")));
     assert!(page.contains("from a registry"), "{page}");
     cluster.kubectl(&["delete", "service,deployment", "web"]);
+}
+
+#[test]
+fn a_container_that_cannot_start_fails_its_pod_and_is_not_reported_as_created() {
+    let cluster = Cluster::start(14503, &["--members", "1"]);
+    cluster.kubectl(&["run", "x", "--restart=Never", "--image=rutter.dev/hello", "--command", "--", "nosuch"]);
+    cluster.kubectl(&["wait", "pod/x", "--for=jsonpath={.status.phase}=Failed", "--timeout=100s"]);
+    let ask = ["get", "events", "--field-selector=involvedObject.name=x", "-o", "jsonpath={.items[*].reason}"];
+    let failed = |reasons: &String| reasons.split(' ').any(|reason| reason == "Failed");
+    let reasons = eventually("the failure is an event", || Some(cluster.kubectl(&ask)).filter(failed));
+    assert!(!reasons.contains("Created"), "{reasons}");
 }

@@ -3,6 +3,7 @@ pub mod archive;
 pub mod builtin;
 pub mod endpoint;
 mod http;
+pub mod progress;
 pub mod reference;
 pub mod registry;
 pub mod store;

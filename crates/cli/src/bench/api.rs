@@ -1,4 +1,4 @@
-//! Loads any Kubernetes API server over HTTPS: many clients, each with a connection of its own, each asking again as soon as it is answered.
+//! Loads any Kubernetes API server over HTTPS: many clients, each asking again as soon as it is answered.
 use super::cost::Cost;
 use super::measure::Measured;
 use super::operation::{Ask, Operation, Turn, collection, config_map};

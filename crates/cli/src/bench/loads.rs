@@ -5,20 +5,26 @@ use super::reach::{Reached, reach};
 use super::{api, process, user, watch};
 use crate::client::Target;
 use crate::failure::Failure;
+use crate::locate::ClusterFlags;
 use hyper::Method;
 use serde_json::Value;
-use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Loads {
-    #[arg(long)]
-    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterFlags,
     /// What is asked; several with commas, and all of them if none is named.
     #[arg(long, value_enum, value_delimiter = ',')]
     operation: Vec<Operation>,
     #[arg(long, default_value_t = 64, value_parser = clients)]
     clients: usize,
+    /// The version of HTTP. With 1 each client has its own connection; with 2 they share --connections, as with client-go.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
+    http: u8,
+    /// Connections that the clients share with --http 2.
+    #[arg(long, alias = "conns", default_value_t = 8, value_parser = clients)]
+    connections: usize,
     /// Bytes of a ConfigMap's JSON.
     #[arg(long, default_value_t = 1024)]
     size: usize,
@@ -51,7 +57,7 @@ const ACCOUNT_POLL: Duration = Duration::from_millis(50);
 
 /// `{OPERATION: figures}`. What was made is taken away, also after a failure.
 pub(crate) async fn run(loads: &Loads) -> Result<Value, Failure> {
-    let reached = reach(loads.kubeconfig.as_deref(), &loads.pids).await?;
+    let reached = reach(&loads.cluster.path()?, &loads.pids).await?;
     let operations = if loads.operation.is_empty() { &Operation::ALL[..] } else { &loads.operation };
     let mut all = Value::Object(serde_json::Map::new());
     for operation in operations {
@@ -65,7 +71,10 @@ pub(crate) async fn run(loads: &Loads) -> Result<Value, Failure> {
 }
 
 async fn one(loads: &Loads, reached: &Reached, operation: Operation, namespace: &str) -> Result<Value, Failure> {
-    let target = prepare(loads, reached, namespace).await?;
+    let mut target = prepare(loads, reached, namespace).await?;
+    if loads.http == 2 {
+        target = target.multiplexed(loads.connections).await?;
+    }
     if operation.reads_many() {
         api::fill(&target, namespace, loads.objects, loads.size).await?;
     }
@@ -91,6 +100,7 @@ async fn one(loads: &Loads, reached: &Reached, operation: Operation, namespace: 
         }
         result
     };
+    result["http"] = loads.http.into();
     result["size"] = loads.size.into();
     result["resident_bytes"] = reached.pids.iter().map(|pid| process::resident(*pid)).max().into();
     Ok(result)

@@ -14,8 +14,8 @@ pub(crate) struct Reached {
     pub(crate) pids: Vec<u32>,
 }
 
-pub(crate) async fn reach(flag: Option<&Path>, pids: &[u32]) -> Result<Reached, Failure> {
-    let mut config = kubeconfig::read(&kubeconfig::find(flag, Path::new(".rutter")))?;
+pub(crate) async fn reach(path: &Path, pids: &[u32]) -> Result<Reached, Failure> {
+    let mut config = kubeconfig::read(path)?;
     let target = Target::new(&config)?;
     let known = Reached { target: target.clone(), config: config.clone(), pids: pids.to_vec() };
     // Another server than ours does not know the path; one that answers nothing at all is told by the load itself.

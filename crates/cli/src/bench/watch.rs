@@ -26,6 +26,8 @@ pub(crate) struct Load {
 /// After the last change, how long events may still come. It ends with the last one, so that no idle time is counted.
 const TAIL: Duration = Duration::from_secs(3);
 const TAIL_POLL: Duration = Duration::from_millis(5);
+/// How long a watch may take to begin.
+const OPEN_MAX: Duration = Duration::from_secs(10);
 /// What stands before the sending time in each object.
 const MARK: &[u8] = b"\"sent\":\"";
 
@@ -52,13 +54,18 @@ pub(crate) struct Round {
 pub(crate) async fn run(target: &Target, admin: &Target, load: &Load) -> Result<Round, Failure> {
     let shared = Arc::new(Shared::default());
     let mut watchers = Vec::new();
-    let mut writer = target.connect().await?;
+    // The writer has a connection of its own: watchers may take all streams of the shared ones.
+    let mut writer = admin.connect().await?;
     let from = newest(&mut writer, &load.namespace).await?;
     let empty = resident(&load.pids);
     for _ in 0..load.watchers {
         let mut connection = target.connect().await?;
         let path = format!("{}?watch=true&resourceVersion={from}", collection(&load.namespace));
-        let response = connection.open(Method::GET, &path, None).await?;
+        let late = || {
+            let what = format!("the server did not begin watch {} in time", watchers.len() + 1);
+            Failure::new(what, "an HTTP/2 connection carries a limited number of streams: give more --connections")
+        };
+        let response = rt::timeout(OPEN_MAX, connection.open(Method::GET, &path, None)).await.ok_or_else(late)??;
         if !response.status().is_success() {
             let what = format!("a watch was answered with HTTP status {}", response.status());
             return Err(Failure::new(what, "see that the server has room for so many watchers"));

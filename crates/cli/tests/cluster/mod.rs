@@ -76,9 +76,11 @@ impl Cluster {
         let file = File::create(&out).expect("a file");
         let mut command = Command::new(self.of_nobody.clone().unwrap_or_else(rutter));
         if self.of_nobody.is_some() {
-            command.uid(NOBODY).gid(NOBODY).env("HOME", self.dir.path());
+            command.uid(NOBODY).gid(NOBODY);
         }
         let child = command
+            .env("HOME", self.dir.path())
+            .env_remove("XDG_STATE_HOME")
             .args(["up", "--api-port", &self.port.to_string(), "--dir"])
             .arg(self.home())
             .args(&self.arguments)

@@ -26,8 +26,9 @@ struct Saved {
 /// In words, if the archive is damaged or names what it does not hold.
 pub fn load(images: &Images, path: &Path, name: Option<&str>) -> Result<Vec<Image>, String> {
     let _held = images.hold()?;
-    let file = std::fs::File::open(path).map_err(|why| format!("opening {}: {why}", path.display()))?;
-    let mut archive = tar::Archive::new(std::io::BufReader::new(file));
+    let file = super::progress::open(path, "reading the archive", &images.progress)
+        .map_err(|why| format!("opening {}: {why}", path.display()))?;
+    let mut archive = tar::Archive::new(file);
     let mut known: BTreeMap<String, (String, u64)> = BTreeMap::new();
     for entry in archive.entries().map_err(|why| format!("{} is no archive: {why}", path.display()))? {
         let mut entry = entry.map_err(|why| format!("{} is damaged: {why}", path.display()))?;

@@ -1,6 +1,7 @@
 //! Images on this machine: content by digest, layers unpacked once, names that point at them. It fetches nothing.
 use super::builtin;
 use super::endpoint::Endpoint;
+use super::progress::{self, Progress};
 use super::reference::Reference;
 use super::unpack;
 use super::{Config, Image, Manifest, digest_of, hex};
@@ -23,6 +24,7 @@ pub struct Images {
     pub(super) fetching: Locks,
     /// Images that are unpacked at the same time.
     pub(super) unpacking: Semaphore,
+    pub(super) progress: Box<Progress>,
 }
 
 /// One holder at a time for each name.
@@ -58,6 +60,7 @@ impl Images {
             endpoints: Vec::new(),
             fetching: Locks::default(),
             unpacking: Semaphore::new(UNPACKS_MAX),
+            progress: Box::new(|_, _, _| ()),
         })
     }
 
@@ -65,6 +68,12 @@ impl Images {
     #[must_use]
     pub fn with_endpoints(self, endpoints: Vec<Endpoint>) -> Self {
         Self { endpoints, ..self }
+    }
+
+    /// The same store, which reports to `progress` while it reads archives and unpacks layers.
+    #[must_use]
+    pub fn with_progress(self, progress: Box<Progress>) -> Self {
+        Self { progress, ..self }
     }
 
     /// The image of that name, if it is here.
@@ -120,7 +129,8 @@ impl Images {
         }
         let mut lowers = Vec::new();
         for (layer, diff) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
-            lowers.insert(0, self.layer(&layer.digest, diff)?);
+            let step = format!("unpacking layer {} of {}", lowers.len() + 1, manifest.layers.len());
+            lowers.insert(0, self.layer(&layer.digest, diff, &step)?);
         }
         let bytes = manifest.layers.iter().map(|layer| layer.size).sum();
         let id = format!("{}@{manifest_digest}", reference.repository());
@@ -155,7 +165,7 @@ impl Images {
     }
 
     /// The unpacked layer; unpacks it if need be.
-    fn layer(&self, digest: &str, diff: &str) -> Result<PathBuf, String> {
+    fn layer(&self, digest: &str, diff: &str, step: &str) -> Result<PathBuf, String> {
         let blob = self.blob(digest)?;
         let place = self.dir.join("layers").join(hex(diff)?);
         if place.is_dir() {
@@ -163,8 +173,9 @@ impl Images {
         }
         let coming = self.dir.join("coming").join(format!("{:016x}", rt::random()));
         let unpacked = std::fs::create_dir_all(&coming)
-            .map_err(|why| why.to_string())
-            .and_then(|()| unpack::layer(&blob, &coming));
+            .and_then(|()| progress::open(&blob, step, &self.progress))
+            .map_err(|why| format!("{step}: {why}"))
+            .and_then(|blob| unpack::layer(blob, &coming));
         let unpacked = unpacked.and_then(|digest| match digest == diff {
             true => match std::fs::rename(&coming, &place) {
                 // Another image with this layer was faster.
@@ -259,6 +270,15 @@ mod tests {
         }
         let reference = Reference::parse("localhost/a:1").expect("a name");
         images.keep(&reference, &digest_of(manifest.as_bytes())).expect("an image")
+    }
+
+    #[test]
+    fn unpacking_reports_its_progress() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (report, reports) = std::sync::mpsc::channel();
+        let progress = move |step: &str, done, total| report.send((step.to_owned(), done, total)).expect("is heard");
+        load(&Images::open(dir.path(), Path::new("/none")).expect("opens").with_progress(Box::new(progress)));
+        assert_eq!(reports.try_iter().last(), Some(("unpacking layer 1 of 1".into(), 1_024, 1_024)));
     }
 
     #[test]

@@ -5,8 +5,7 @@ use flate2::read::MultiGzDecoder;
 use nix::libc;
 use sha2::{Digest as _, Sha256};
 use std::ffi::CString;
-use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
@@ -33,15 +32,14 @@ impl<R: Read> Read for Measured<R> {
 ///
 /// # Errors
 /// In words, if it is damaged, leaves its directory, or the disk refuses.
-pub fn layer(blob: &Path, into: &Path) -> Result<String, String> {
+pub fn layer(mut blob: impl io::BufRead, into: &Path) -> Result<String, String> {
     let words = |why: io::Error| {
         let cause = std::error::Error::source(&why).map(|cause| format!(": {cause}")).unwrap_or_default();
         format!("unpacking a layer: {why}{cause}")
     };
-    let mut file = BufReader::new(File::open(blob).map_err(words)?);
     let mut head = [0; 4];
-    let known = io::Read::by_ref(&mut file).take(4).read(&mut head).map_err(words)?;
-    let file = head[..known].chain(file);
+    let known = blob.read(&mut head).map_err(words)?;
+    let file = head[..known].chain(blob);
     let inner: Box<dyn Read + '_> = match head {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
         [0x28, 0xb5, 0x2f, 0xfd] => Box::new(super::zstd::Decoder::new(file)),
@@ -160,9 +158,8 @@ mod tests {
 
     fn unpacked(bytes: &[u8]) -> (tempfile::TempDir, Result<String, String>) {
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("blob"), bytes).expect("writes");
         std::fs::create_dir(dir.path().join("l")).expect("makes");
-        let result = layer(&dir.path().join("blob"), &dir.path().join("l"));
+        let result = layer(bytes, &dir.path().join("l"));
         (dir, result)
     }
 
