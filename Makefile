@@ -9,15 +9,20 @@ NODES ?= 3
 TARGET := $(shell scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
-.PHONY: help up test compat check bench simulate fuzz cgroup2 clean build
+.PHONY: help up test compat check bench simulate fuzz cgroup2 install uninstall package package-test clean build release
 
 help:          ## what can be made
-	@grep -E '^[a-z0-9]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /  make \1\t/' | expand -t 18
+	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /  make \1\t/' | expand -t 21
 
 build:
 	@scripts/install build
-	@echo "building rutter (the first time takes a quarter of an hour, RocksDB most of it)"
+	@echo "building rutter (the first time takes about five minutes on two cores)"
 	@cargo build --locked -p rutter-cli
+
+release:
+	@scripts/install build
+	@echo "building rutter with full optimisation (the first time takes about a quarter of an hour on two cores)"
+	@cargo build --locked --release -p rutter-cli
 
 up: build      ## build, start three members and a node on this machine, write a kubeconfig; Ctrl-C stops it
 	@scripts/install node
@@ -35,14 +40,11 @@ check:         ## formatting, lints, the house rules, licences
 	@scripts/install check
 	@scripts/check
 
-bench:         ## build with optimisation, run the benchmark table beside etcd, write docs/benchmarks.md
+bench: release ## build with optimisation, run the benchmark table beside etcd, write docs/benchmarks.md
 	@scripts/install bench
 	@scripts/bench
 
-simulate:      ## SEEDS=50 simulated clusters from seed FROM=1 on, with NODES=3 nodes and three members under faults; NODES=0: members alone
-	@scripts/install build
-	@echo "building rutter with optimisation: a run takes a third of the time"
-	@cargo build --locked --release -p rutter-cli
+simulate: release ## SEEDS=50 simulated clusters from seed FROM=1 on, with NODES=3 nodes and three members under faults; NODES=0: members alone
 	@$(TARGET)/release/rutter simulate --seed $(FROM) --runs $(SEEDS) --nodes $(NODES) --keep-going
 
 fuzz:          ## FUZZ=60 seconds for each of eight targets: what clients may send, made up; two at a time
@@ -52,6 +54,21 @@ fuzz:          ## FUZZ=60 seconds for each of eight targets: what clients may se
 cgroup2:       ## tests of container isolation under cgroup v2, in an emulated machine: one to ten minutes
 	@scripts/install cgroup2
 	@scripts/cgroup2
+
+install: release ## the program, systemd units, manual pages and shell completion below PREFIX=/usr/local
+	@scripts/install node
+	@scripts/package install
+
+uninstall:     ## stop the services, end their pods and remove what `make install` installed; the data stays
+	@scripts/package uninstall
+
+package: release ## a Debian package in this directory: `apt install ./rutter_*.deb` starts a cluster
+	@scripts/install package
+	@scripts/package deb
+
+package-test: release ## install, restart, upgrade and purge the package in an emulated Debian 12 machine; needs root
+	@scripts/install package-test
+	@scripts/package-test
 
 clean:         ## stop what `make up` left behind, remove its directory and what was built
 	@if [ -x $(TARGET)/debug/rutter ] && [ -d $(RUTTER_DIR) ]; then $(TARGET)/debug/rutter purge --dir $(RUTTER_DIR); fi

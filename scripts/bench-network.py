@@ -92,7 +92,7 @@ def pods(places, rutter, folder):
 
     start("m1", "control", "--api", "10.201.0.1:6443", "--link", "10.201.0.1:6543", "--found")
     config = ["--kubeconfig", f"{folder}/m1/admin.kubeconfig"]
-    kubectl = within(places["m1"], "kubectl", *config)
+    kubectl = within(places["m1"], os.path.join(os.path.dirname(rutter), "../tools/kubectl-1.35"), *config)
     found = []
     for name in ["n1", "n2"]:
         token = must(*within(places["m1"], rutter, "token", "--role", "node", *config))

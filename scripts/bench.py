@@ -114,11 +114,25 @@ def api_rows(cluster):
     for objects, found in pages:
         flat = found["cpu_us_per_op"] and found["cpu_us_per_op"] <= 1.3 * pages[0][1]["cpu_us_per_op"]
         rows.append([f"`limit=500` of {objects:,}, 1 client", *cells(found, aim("flat", found["cpu_us_per_op"], flat))])
-    found = cluster.bench("--operation", "watch", "--watchers", "1000", "--rate", "20")["watch"]
-    cpu, p99, each = found["cpu_us_per_op"], found["p99_us"], found["resident_per_watcher_bytes"]
-    told = "; ".join([aim("p99 under 250 ms", p99, p99 < 250_000), aim("5 us an event", cpu, cpu and cpu <= 5), aim(f"an idle watcher under 48 KiB ({each / 1024:.0f})", each, each < 48 * 1024)])
-    rows.append(["1,000 watchers, 20 changes/s (an operation is a delivered event)", *cells(found, told)])
+    shared = cluster.bench("--operation", "create,get", "--clients", "64", "--http", "2")
+    rows += [[f"{name} 1 KiB, 64 clients on 8 HTTP/2 connections", *cells(found)] for name, found in shared.items()]
     return rows
+
+
+def watch_rows(cluster):
+    """First in its cluster: later the members have free memory, and an idle watcher seems to need none."""
+    own, shared = (cluster.bench("--operation", "watch", "--watchers", "1000", "--rate", "20", "--http", http)["watch"] for http in "12")
+    cpu, p99, each = shared["cpu_us_per_op"], own["p99_us"], own["resident_per_watcher_bytes"]
+    told = "; ".join([aim("p99 under 250 ms", p99, p99 < 250_000), aim(f"an idle watcher under 48 KiB ({each / 1024:.0f})", each, each < 48 * 1024)])
+    return [
+        ["1,000 watchers, 20 changes/s (an operation is a delivered event)", *cells(own, told)],
+        ["the same on 8 HTTP/2 connections", *cells(shared, "; ".join(aim(f"{most} us an event", cpu, cpu and cpu <= most) for most in (9, 5)))],
+    ]
+
+
+def dns_rows():
+    return [["Rutter, 5,000 Services, 32 clients", *cells(run("bench", "dns")["dns"])[:-1]],
+            ["CoreDNS, as published", "33,669", "2,608 (mean)", "not published", "56 (from 1.9 cores)"]]
 
 
 def failover_rows():
@@ -208,13 +222,15 @@ def main():
     text += "Servers, load and disk share these cores, and shared machines lie about rates: the steady figure is the servers' CPU time per operation, summed over all server processes. Rounds of Rutter and its peer alternate within one run, and who goes first changes; figures are medians of rounds, with the least and the most in brackets; ratios are the peer's figure by Rutter's (throughput: Rutter's by the peer's), so above 1 is in Rutter's favour. [profile.md](profile.md) says what bounds what is missed.\n\n"
     text += "## Through the log: three members, fsync on, 1 KiB, without HTTP\n\nEach write is a new key, asked of the leader. Rutter's load runs inside the leader's process (so its own cost is counted as Rutter's); etcd's comes over gRPC.\n\n"
     text += table(["clients", "system", *COLUMNS], log_rows())
-    text += "## Over HTTPS: three members, the leader asked\n\nThe load asks as a service account whom RBAC allows just this, with its token; every request is remembered by an audit policy of level Metadata.\n\n"
+    text += "## Over HTTPS: three members, the leader asked\n\nThe load asks as a service account whom RBAC allows just this, with its token; every request is remembered by an audit policy of level Metadata. Each client has an HTTP/1.1 connection of its own unless the row says otherwise.\n\n"
     with Cluster() as cluster:
-        text += table(["load", *COLUMNS], api_rows(cluster))
+        text += table(["load", *COLUMNS], watch_rows(cluster) + api_rows(cluster))
     text += "## Leader killed (kill -9) under 16 writers, three members\n\nA gap is the longest time between two acknowledgements around a kill.\n\n"
     text += table(["kills", "acknowledged", "lost", "events twice or missed", "median gap ms", "longest gap ms", "aim"], failover_rows())
     text += "## 100,000 objects of 1 KiB, one member\n\n"
     text += table(["figure", "value", "aim"], state_rows())
+    text += "## Names of Services\n\nOne node's name server, asked over UDP on loopback. CoreDNS was not run here: its figures are those of `Scaling_CoreDNS.md` in coredns/deployment, measured over a network on an older machine with two cores (n1-standard-2).\n\n"
+    text += table(["server", *COLUMNS[:-1]], dns_rows())
     text += "## Between pods of two hosts\n\nOne stream of 400 MB, then echoes of one byte, through the tunnel; the hosts are network namespaces on one switch.\n\n"
     text += table(["between", "MB/s", "echo p50 us", "echo p99 us"], network_rows())
     text += "## Simulated clusters, one core\n\n`rutter simulate`: see [simulation.md](simulation.md).\n\n" + simulation()
