@@ -71,6 +71,7 @@ package-test: release ## install, restart, upgrade and purge the package in an e
 	@scripts/package-test
 
 clean:         ## stop what `make up` left behind, remove its directory and what was built
-	@if [ -x $(TARGET)/debug/rutter ] && [ -d $(RUTTER_DIR) ]; then $(TARGET)/debug/rutter purge --dir $(RUTTER_DIR); fi
-	@rm -rf $(RUTTER_DIR)
+	@if [ -d "$(RUTTER_DIR)/members/m1" ]; then \
+	  { [ -x $(TARGET)/debug/rutter ] || $(MAKE) build; } && $(TARGET)/debug/rutter purge --dir "$(RUTTER_DIR)" && cd "$(RUTTER_DIR)" && \
+	  rm -rf --one-file-system members nodes kubeconfig env up.lock [mn][0-9]*.log && rmdir --ignore-fail-on-non-empty "$$PWD"; fi
 	@cargo clean

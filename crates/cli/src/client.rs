@@ -51,7 +51,7 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-const NEXT: &str = "start the cluster with `rutter up`, or name another kubeconfig";
+const NEXT: &str = "start the cluster with `rutter up`, or name another with --dir or --kubeconfig; without these, $KUBECONFIG decides";
 
 impl Target {
     pub(crate) fn new(config: &Kubeconfig) -> Result<Self, Failure> {

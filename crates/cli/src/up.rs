@@ -140,15 +140,16 @@ fn next_steps(environment: &Path, up: &Up) -> String {
     } else {
         ""
     };
+    let counted = |count: u16, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
     format!(
-        "The cluster is up: {} members, {} nodes. In another terminal:\n\n  \
+        "The cluster is up: {}, {}. In another terminal:\n\n  \
          . {}\n  kubectl get nodes\n  \
          kubectl create deployment hello --image=rutter.dev/hello --port=8080\n  \
          kubectl expose deployment hello --port=80 --target-port=8080\n  rutter status\n\n\
          {how}Ctrl-C stops it, and lets its pods run on; the same command goes on from where it was. \
          `rutter purge --dir {}` ends them and takes their networks and mounts away.",
-        up.members,
-        up.nodes,
+        counted(up.members, "member"),
+        counted(up.nodes, "node"),
         quoted(environment),
         quoted(&up.dir)
     )

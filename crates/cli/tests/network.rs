@@ -346,3 +346,19 @@ fn a_node_reports_what_impairs_its_network_in_a_condition_and_an_event() {
     machines.reports("NetworkUnavailable", "NetworkImpaired", "10.244.2.0/24");
     machines.reports("NetworkUnavailable", "NetworkImpaired", "8472");
 }
+
+#[test]
+fn purge_leaves_nothing_of_a_node_that_never_ran_a_pod() {
+    let Some(mut machines) = Machines::new() else { return };
+    let traces = |machines: &Machines| {
+        let line = "nft list tables; ip -brief link | cut -d ' ' -f 1; ip -4 address | grep inet; ip route";
+        text(&machines.ground.run("n1", || Command::new("sh").args(["-c", line]).output()).expect("sh runs").stdout)
+    };
+    let before = traces(&machines);
+    machines.node("n1", "n1");
+    let written = |now: &String| now.contains("rutter_services") && now.contains("rutter_routes");
+    eventually("the node has written its rules", || Some(traces(&machines)).filter(written));
+    machines.kill("n1");
+    machines.purge("n1");
+    assert_eq!(traces(&machines), before);
+}

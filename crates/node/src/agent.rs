@@ -170,6 +170,10 @@ impl Agent {
             let pods = pod_network(&kept.node, &dir).with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
             let Opened { runtime, network, cni } =
                 runtime(pods, &config.runtime, &dir, &config.binary, &config.registries).await?;
+            if network.is_some() {
+                // Rules exist before the first pod does. This directory tells `purge` to look for them.
+                directory(&dir.join("network"))?;
+            }
             let (network, routes) = paths(network, cni, &kept, &dir, &machine.ip, config.pod_routes);
             let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
             let names = names(&kept.node, &dir, &config.binary, &runtime.about());

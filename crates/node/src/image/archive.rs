@@ -40,7 +40,7 @@ pub fn load(images: &Images, path: &Path, name: Option<&str>) -> Result<Vec<Imag
         if let Some(claimed) = inside.strip_prefix("blobs/sha256/")
             && kept.0 != format!("sha256:{claimed}")
         {
-            return Err(format!("{inside} has digest {}", kept.0));
+            return Err(format!("{} is truncated or damaged: {inside} has digest {}", path.display(), kept.0));
         }
         known.insert(inside, kept);
     }

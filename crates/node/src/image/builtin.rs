@@ -14,7 +14,7 @@ pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, 
     let mark = super::digest_of(format!("{} {} {}", binary.display(), meta.len(), stamp.as_nanos()).as_bytes());
     let place = dir.join("layers").join(format!("builtin-{}", &mark["sha256:".len()..][..16]));
     if !place.is_dir() {
-        let coming = dir.join("coming").join(format!("{:016x}", rt::random()));
+        let coming = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
         fill(&coming, binary).map_err(|why| format!("making the built-in image: {why}"))?;
         if std::fs::rename(&coming, &place).is_err() {
             // Another pull was faster.

@@ -54,14 +54,16 @@ impl Images {
         }
         // Whole: a container's root is mounted by a process that works elsewhere.
         let dir = dir.canonicalize().map_err(|why| format!("{}: {why}", dir.display()))?;
-        Ok(Self {
+        let images = Self {
             dir,
             binary: binary.to_owned(),
             endpoints: Vec::new(),
             fetching: Locks::default(),
             unpacking: Semaphore::new(UNPACKS_MAX),
             progress: Box::new(|_, _, _| ()),
-        })
+        };
+        images.remove_unfinished();
+        Ok(images)
     }
 
     /// The same store, whose pulls ask for images at these addresses too.
@@ -270,6 +272,19 @@ mod tests {
         }
         let reference = Reference::parse("localhost/a:1").expect("a name");
         images.keep(&reference, &digest_of(manifest.as_bytes())).expect("an image")
+    }
+
+    #[test]
+    fn what_a_killed_load_has_left_is_removed_at_the_next_start() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let open = || Images::open(dir.path(), Path::new("/none")).expect("opens");
+        let (loading, part) = (open().hold(), open().coming());
+        std::fs::create_dir(&part).expect("a directory");
+        open();
+        assert!(part.exists(), "its load still runs");
+        drop(loading);
+        open();
+        assert!(!part.exists());
     }
 
     #[test]

@@ -21,6 +21,18 @@ impl Images {
         opened.map_err(|why| format!("locking the image store: {why}"))
     }
 
+    /// Removes what a killed load or pull has left. It removes nothing while an image comes in.
+    pub(super) fn remove_unfinished(&self) {
+        let Some(_lock) = self.lock_file().ok().filter(|lock| lock.try_lock().is_ok()) else { return };
+        // The built-in image is made without the lock, under a name with an extension.
+        let left = files(&self.dir.join("coming")).unwrap_or_default();
+        for path in left.iter().filter(|path| path.extension().is_none()) {
+            if let Err(error) = remove(path) {
+                tracing::warn!(error, "cannot remove a part of an unfinished image; the next start tries again");
+            }
+        }
+    }
+
     /// Removes what no name leads to, save the layers `used` by containers; gives how many layers and blobs went. It removes nothing
     /// while an image comes in.
     ///
@@ -64,11 +76,15 @@ impl Images {
             }
         }
         drop(lock);
-        for path in &gone {
-            let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
-            removed.map_err(|why| format!("removing {}: {why}", path.display()))?;
-        }
+        gone.iter().try_for_each(|path| remove(path))?;
         Ok(gone.len())
+    }
+}
+
+fn remove(path: &Path) -> Result<(), String> {
+    match if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) } {
+        Err(why) if why.kind() != std::io::ErrorKind::NotFound => Err(format!("removing {}: {why}", path.display())),
+        _ => Ok(()),
     }
 }
 
