@@ -16,7 +16,7 @@ help:          ## what can be made
 
 build:
 	@scripts/install build
-	@echo "building rutter (the first time takes about five minutes on two cores)"
+	@echo "building rutter (the first time takes about six minutes on two cores)"
 	@cargo build --locked -p rutter-cli
 
 release:
