@@ -3,6 +3,8 @@
 //! request, the object and one view: it reads no clock and changes nothing but the object that it is given.
 pub mod default_storage_class;
 pub mod default_toleration_seconds;
+#[cfg(test)]
+mod fake_cluster;
 pub mod limit_ranger;
 pub mod pod_security;
 pub mod pod_topology_labels;
@@ -13,12 +15,10 @@ pub mod service_account;
 pub mod storage_object_in_use_protection;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod town;
 
 use crate::kind::Kind;
 use crate::status::Status;
-use request::{Cluster, Notes, Operation, Plugin, Request, Who};
+use request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plugin, UserInfo};
 use serde_json::Value;
 
 /// The plug-ins that controllers' objects pass too, in Kubernetes' order.
@@ -38,7 +38,7 @@ pub const SHARED: [&Plugin; 9] = [
 ///
 /// # Errors
 /// The first refusal.
-pub fn admit(order: &[&Plugin], request: &Request<'_>, object: &mut Value) -> Result<(), Status> {
+pub fn admit(order: &[&Plugin], request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {
     order.iter().filter_map(|plugin| plugin.admit).try_for_each(|admit| admit(request, object))
 }
 
@@ -46,8 +46,12 @@ pub fn admit(order: &[&Plugin], request: &Request<'_>, object: &mut Value) -> Re
 ///
 /// # Errors
 /// The first refusal.
-pub fn validate(order: &[&Plugin], request: &Request<'_>, object: &Value) -> Result<Notes, Status> {
-    let mut notes = Notes::default();
+pub fn validate(
+    order: &[&Plugin],
+    request: &AdmissionRequest<'_>,
+    object: &Value,
+) -> Result<AdmissionResponse, Status> {
+    let mut notes = AdmissionResponse::default();
     for validate in order.iter().filter_map(|plugin| plugin.validate) {
         validate(request, object, &mut notes)?;
     }
@@ -59,15 +63,20 @@ pub fn validate(order: &[&Plugin], request: &Request<'_>, object: &Value) -> Res
 ///
 /// # Errors
 /// The first refusal, as a client would be told it.
-pub fn made(kind: &Kind, cluster: &dyn Cluster, called: &str, object: &mut Value) -> Result<(), Status> {
+pub fn admit_controller_object(
+    kind: &Kind,
+    cluster: &dyn ObjectReader,
+    called: &str,
+    object: &mut Value,
+) -> Result<(), Status> {
     let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-    let request = Request {
+    let request = AdmissionRequest {
         operation: Operation::Create,
         kind,
         subresource: "",
         namespace: &namespace,
         name: called,
-        user: Who { name: "system:kube-controller-manager", groups: &[] },
+        user: UserInfo { name: "system:kube-controller-manager", groups: &[] },
         dry_run: false,
         old: None,
         cluster,

@@ -1,6 +1,6 @@
 //! The audit policy (audit.k8s.io/v1 `Policy`): of which requests is what remembered. It decides from facts that are handed in, and
 //! writes nothing.
-use crate::attempt::Attempt;
+use crate::authorization::AuthorizationAttributes;
 use crate::codec::yaml;
 use serde_json::Value;
 
@@ -31,7 +31,7 @@ pub enum Stage {
 pub struct Facts<'a> {
     pub user: &'a str,
     pub groups: &'a [Box<str>],
-    pub attempt: Attempt<'a>,
+    pub attempt: AuthorizationAttributes<'a>,
 }
 
 /// Subresources of pods through which somebody acts within a pod, of which nothing stands in the log.
@@ -169,7 +169,7 @@ impl Rule {
 }
 
 impl Resources {
-    fn matches(&self, what: &Attempt<'_>) -> bool {
+    fn matches(&self, what: &AuthorizationAttributes<'_>) -> bool {
         if self.group != what.group {
             return false;
         }
@@ -245,9 +245,21 @@ rules:
         let groups = [Box::from("auditors")];
         let groups = if words[0] == "ann" { &groups[..] } else { &[] };
         let facts = match words[..] {
-            [user, verb, path] => Facts { user, groups, attempt: Attempt { verb, path, ..Attempt::default() } },
+            [user, verb, path] => Facts {
+                user,
+                groups,
+                attempt: AuthorizationAttributes { verb, path, ..AuthorizationAttributes::default() },
+            },
             [user, verb, group, resource, subresource, namespace, name] => {
-                let attempt = Attempt { verb, group, resource, subresource, namespace, name, ..Attempt::default() };
+                let attempt = AuthorizationAttributes {
+                    verb,
+                    group,
+                    resource,
+                    subresource,
+                    namespace,
+                    name,
+                    ..AuthorizationAttributes::default()
+                };
                 Facts { user, groups, attempt }
             }
             _ => panic!("{text}"),
@@ -279,8 +291,11 @@ rules:
         for (text, want) in table {
             assert_eq!(level(&policy, text), want, "{text}");
         }
-        let facts =
-            Facts { user: "bob", attempt: Attempt { verb: "get", path: "/apis", ..Attempt::default() }, groups: &[] };
+        let facts = Facts {
+            user: "bob",
+            attempt: AuthorizationAttributes { verb: "get", path: "/apis", ..AuthorizationAttributes::default() },
+            groups: &[],
+        };
         assert_eq!(policy.level(&facts, Stage::RequestReceived), Level::None, "the stage is left out");
     }
 

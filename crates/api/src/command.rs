@@ -1,5 +1,5 @@
 //! What is asked of the log, and what came of it. Whole objects under conditions: facts, never code to be run again.
-use crate::key::Key;
+use crate::object::key::Key;
 use crate::object::{Body, Object};
 use crate::revision::{Millis, Revision};
 use std::sync::Arc;

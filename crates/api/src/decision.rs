@@ -4,7 +4,7 @@ use crate::revision::Millis;
 
 /// One atomic command in the making: all its writes happen, or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Draft {
+pub struct ProposedCommand {
     pub writes: Vec<Write>,
     /// What the decider wants remembered of its reasons (compact JSON, or a few words); may be empty.
     pub note: String,
@@ -14,7 +14,7 @@ pub struct Draft {
 /// and a refused one is decided again from a newer view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    pub drafts: Vec<Draft>,
+    pub drafts: Vec<ProposedCommand>,
     /// Decide this key again at this time even if nothing happens until then.
     pub wake_at: Option<Millis>,
 }
@@ -37,7 +37,7 @@ impl Decision {
     /// Adds a command, unless it has no writes.
     pub fn push(&mut self, writes: Vec<Write>, note: impl Into<String>) {
         if !writes.is_empty() {
-            self.drafts.push(Draft { writes, note: note.into() });
+            self.drafts.push(ProposedCommand { writes, note: note.into() });
         }
     }
 

@@ -1,11 +1,11 @@
 //! The small typed part of an object that indexes, selectors and the scheduler read without touching its JSON.
 //! Made once, above the log, from the object; it travels with it in the record. It never holds what only a client reads.
-pub mod fields;
-mod pod;
 
+use crate::kinds::core::pod::requests;
+use crate::kinds::selectable_fields;
+use crate::object::uid::Uid;
 use crate::quantity;
 use crate::revision::Millis;
-use crate::uid::Uid;
 use serde_json::Value;
 
 /// What is read of an object in nanoseconds. All lists are sorted by key.
@@ -76,9 +76,9 @@ pub fn of(resource: &str, value: &Value) -> Facet {
             .as_array()
             .map(|list| list.iter().filter_map(owner).collect())
             .unwrap_or_default(),
-        fields: fields::of(resource, value),
+        fields: selectable_fields::of(resource, value),
         amounts: match resource {
-            "pods" => pod::requests(value),
+            "pods" => requests::requests(value),
             "nodes" => amounts(&value["status"]["allocatable"]),
             _ => Vec::new(),
         },

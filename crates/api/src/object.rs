@@ -1,8 +1,11 @@
 //! An object as the state holds it: its canonical JSON, made once, and its facet. Nothing here decodes more than it is asked for.
+pub mod key;
+pub mod uid;
+
 use crate::facet::Facet;
-use crate::key::Key;
+use crate::object::key::Key;
+pub use crate::object::uid::Uid;
 use crate::revision::{Millis, Revision};
-pub use crate::uid::Uid;
 use bytes::Bytes;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -67,7 +70,9 @@ impl std::fmt::Display for BodyError {
             Self::TooLarge(size) => {
                 write!(f, "an object may have {} bytes, this has {size}", crate::limits::OBJECT_BYTES_MAX)
             }
-            Self::TooDeep => write!(f, "an object may nest {} levels, this nests more", crate::depth::LEVELS_MAX),
+            Self::TooDeep => {
+                write!(f, "an object may nest {} levels, this nests more", crate::codec::depth::LEVELS_MAX)
+            }
         }
     }
 }
@@ -84,7 +89,7 @@ impl Body {
         let meta = top.get("metadata").and_then(Value::as_object).ok_or(BodyError::NotAnObject)?;
         let text_of = |name: &str| top.get(name).and_then(Value::as_str).ok_or(BodyError::NoKind);
         let name = meta.get("name").filter(|name| name.is_string()).ok_or(BodyError::NoName)?;
-        if !crate::depth::readable(value) {
+        if !crate::codec::depth::readable(value) {
             return Err(BodyError::TooDeep);
         }
         let mut text = String::with_capacity(1_024);
@@ -213,7 +218,7 @@ mod tests {
     }
     #[test]
     fn what_could_not_be_read_back_is_no_object() {
-        const LEVELS: usize = crate::depth::LEVELS_MAX - 1;
+        const LEVELS: usize = crate::codec::depth::LEVELS_MAX - 1;
         let nested = |levels| (0..levels).fold(json!(1), |value, _| json!([value]));
         let value = |levels| json!({"kind": "Boat", "apiVersion": "rutter.dev/v1", "metadata": {"name": "x"}, "spec": nested(levels)});
         let body = Body::new(&value(LEVELS), Facet::default()).expect("as deep as can be");

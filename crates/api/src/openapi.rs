@@ -11,12 +11,12 @@ mod schemas;
 mod v2;
 
 use crate::kind::{Kind, Schema};
-use crate::kinds::set::Kinds;
+use crate::kinds::registry::KindRegistry;
 use serde_json::{Map, Value, json};
 
 /// `GET /openapi/v3`.
 #[must_use]
-pub fn index(kinds: &Kinds) -> Value {
+pub fn index(kinds: &KindRegistry) -> Value {
     let mut paths = Map::new();
     for group in kinds.groups() {
         for version in kinds.versions(group) {
@@ -31,7 +31,7 @@ pub fn index(kinds: &Kinds) -> Value {
 
 /// `GET /openapi/v3/apis/GROUP/VERSION`; `None` if nobody serves it.
 #[must_use]
-pub fn document(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
+pub fn document(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
     let own: Vec<&Kind> = kinds.of(group, version).map(|kind| &**kind).collect();
     if own.is_empty() {
         return None;
@@ -50,7 +50,7 @@ pub fn document(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
 
 /// `GET /openapi/v2`: all groups in one document.
 #[must_use]
-pub fn document_v2(kinds: &Kinds) -> Value {
+pub fn document_v2(kinds: &KindRegistry) -> Value {
     let all: Vec<&Kind> = kinds.iter().map(|kind| &**kind).collect();
     let versions = kinds
         .groups()
@@ -67,7 +67,7 @@ pub fn protobuf_v2(document: &Value) -> Vec<u8> {
 
 /// Changes whenever the document would.
 #[must_use]
-pub fn hash(kinds: &Kinds, group: &str, version: &str) -> String {
+pub fn hash(kinds: &KindRegistry, group: &str, version: &str) -> String {
     let mut hasher = blake3::Hasher::new();
     hasher.update(env!("CARGO_PKG_VERSION").as_bytes());
     for kind in kinds.of(group, version) {

@@ -2,7 +2,7 @@
 //!
 //! `json::apply(&old, &patch)`, `merge::apply(&old, &patch)`, `strategic::apply(message, &old, &patch)`: each gives the new
 //! object or the Status a client is told (422 or 400).
+mod go_value;
 pub mod json;
 pub mod merge;
 pub mod strategic;
-mod words;

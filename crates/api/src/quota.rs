@@ -7,8 +7,8 @@ mod tests;
 mod usage;
 
 use crate::command::{Change, Condition, Write};
+use crate::kinds::core::pod::resources::{add, amounts};
 use crate::object::Object;
-use crate::pod::resources::{add, amounts};
 use crate::quantity::Quantity;
 use scope::Scope;
 use serde_json::{Map, Value, json};
@@ -22,7 +22,7 @@ pub type Amounts = BTreeMap<String, Quantity>;
 
 /// An object that comes, or changes, in the command that is to be charged.
 #[derive(Clone, Copy, Debug)]
-pub struct Taken<'a> {
+pub struct ChargedObject<'a> {
     /// The storage resource: `pods`, `deployments.apps`.
     pub resource: &'a str,
     /// As it was; `None` for a new one.
@@ -107,7 +107,7 @@ impl Quota {
     }
 
     /// What the changes take in addition.
-    fn more(&self, taken: &[Taken<'_>]) -> Amounts {
+    fn more(&self, taken: &[ChargedObject<'_>]) -> Amounts {
         let mut more = Amounts::new();
         for change in taken.iter().filter(|change| self.counts(change.resource)) {
             let before = change.old.map(|old| self.takes(change.resource, old)).unwrap_or_default();
@@ -143,7 +143,7 @@ impl Quota {
 ///
 /// # Errors
 /// Which quota has no room, in Kubernetes' words.
-pub fn charge(quotas: &[Arc<Object>], taken: &[Taken<'_>], list: List<'_>) -> Result<Vec<Write>, String> {
+pub fn charge(quotas: &[Arc<Object>], taken: &[ChargedObject<'_>], list: List<'_>) -> Result<Vec<Write>, String> {
     let mut writes = Vec::new();
     for object in quotas {
         let mut value = object.value();
@@ -184,7 +184,7 @@ pub fn recount(quotas: &[Arc<Object>], list: List<'_>) -> Vec<Write> {
 
 /// How many objects like `new` there is room for, up to `wanted`, and why not for more.
 #[must_use]
-pub fn room(quotas: &[Arc<Object>], new: Taken<'_>, wanted: usize, list: List<'_>) -> (usize, Option<String>) {
+pub fn room(quotas: &[Arc<Object>], new: ChargedObject<'_>, wanted: usize, list: List<'_>) -> (usize, Option<String>) {
     let (mut room, mut why) = (wanted, None);
     for object in quotas {
         let quota = Quota::read(&object.value());

@@ -3,8 +3,8 @@
 //! One version byte, then an rkyv archive (0.8, little endian, unaligned) of `EntryV1`. Reading checks every byte before use.
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
 use crate::facet::{Facet, Owner};
-use crate::key::Key;
 use crate::object::Body;
+use crate::object::key::Key;
 use crate::revision::{Millis, Revision};
 use bytes::Bytes;
 use rkyv::rancor;

@@ -3,14 +3,14 @@
 //! `Labels::parse(&str)`, `Labels::of(&Value)` (a LabelSelector), `Labels::matches(&Facet)`, `Labels::matches_map(&Value)`;
 //! `Fields::parse(&str, &[&str])`, `Fields::matches(&Key, &Facet)`, `Fields::exact(path)`.
 use crate::facet::Facet;
-use crate::key::Key;
-use crate::name;
+use crate::object::key::Key;
 use crate::status::Status;
+use crate::validation::names;
 use serde_json::Value;
 
 /// Requirements that must all hold. None of them: everything is selected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Labels {
+pub struct LabelSelector {
     pub requirements: Vec<Requirement>,
     /// A selector object that was null selects nothing.
     pub nothing: bool,
@@ -34,7 +34,7 @@ pub enum Operator {
     LessThan,
 }
 
-impl Labels {
+impl LabelSelector {
     /// Reads `a=b,c!=d,e in (f,g),h notin (i),j,!k,l>3`.
     ///
     /// # Errors
@@ -122,7 +122,7 @@ impl Labels {
 
 impl Requirement {
     fn new(key: &str, operator: Operator, mut values: Vec<Box<str>>) -> Result<Self, Status> {
-        if let Some(problem) = name::qualified(key).first() {
+        if let Some(problem) = names::qualified(key).first() {
             return Err(bad(format!("key: Invalid value: \"{key}\": {problem}")));
         }
         let count = values.len();
@@ -143,7 +143,7 @@ impl Requirement {
             _ => {}
         }
         for (at, value) in values.iter().enumerate() {
-            if let Some(problem) = name::label_value(value).first() {
+            if let Some(problem) = names::label_value(value).first() {
                 return Err(bad(format!("values[{at}][{key}]: Invalid value: \"{value}\": {problem}")));
             }
         }
@@ -172,7 +172,7 @@ impl Requirement {
 
 /// Terms `path=value`, `path==value`, `path!=value` that must all hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fields {
+pub struct FieldSelector {
     pub terms: Vec<Term>,
 }
 
@@ -183,7 +183,7 @@ pub struct Term {
     pub equal: bool,
 }
 
-impl Fields {
+impl FieldSelector {
     /// `known`: the paths this kind offers beside `metadata.name` and `metadata.namespace` (`facet::fields::paths`, `Kind::selectable`).
     ///
     /// # Errors

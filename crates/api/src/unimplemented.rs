@@ -4,8 +4,8 @@
 //! values alone), warning. What is said of `pods` holds for pod templates too, and of `containers` for `initContainers`. Whoever implements a
 //! part removes its line.
 use crate::kind::Kind;
-use crate::place;
-use crate::pod;
+use crate::kinds::core::pod::qos;
+use crate::validation::path;
 use serde_json::Value;
 use std::sync::LazyLock;
 
@@ -32,7 +32,7 @@ impl Row {
 /// What the author of `object` is warned of.
 #[must_use]
 pub fn warnings(kind: &Kind, object: &Value) -> Vec<String> {
-    let template = pod::template(&kind.resource);
+    let template = qos::template(&kind.resource);
     let warning = |row: &Row| {
         if *row.resource == *kind.resource {
             return told(row, object, "");
@@ -68,11 +68,11 @@ fn used(value: &Value, field: &str, values: &str, path: &str) -> Option<String> 
     }
     let (name, rest) = field.split_once('.').unwrap_or((field, ""));
     let Some(list) = name.strip_suffix("[]") else {
-        return used(value.get(name)?, rest, values, &place::member(path, name));
+        return used(value.get(name)?, rest, values, &path::member(path, name));
     };
-    let here = place::member(path, list);
+    let here = path::member(path, list);
     let items = value.get(list)?.as_array()?;
-    items.iter().enumerate().find_map(|(at, item)| used(item, rest, values, &place::item(&here, at)))
+    items.iter().enumerate().find_map(|(at, item)| used(item, rest, values, &path::item(&here, at)))
 }
 
 fn says(value: &Value) -> bool {

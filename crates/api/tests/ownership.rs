@@ -1,9 +1,9 @@
 //! Server-side apply against a slow model: what is there and who owns it are sets of places. Several appliers and one who updates,
 //! on a built-in kind and on a custom one of the same shape.
-use api::apply::place::Place;
-use api::apply::set::Set;
-use api::apply::{Writer, apply, note};
 use api::kind::Kind;
+use api::server_side_apply::field_set::FieldSet;
+use api::server_side_apply::schema_path::SchemaPath;
+use api::server_side_apply::{FieldManager, apply, note};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,7 +126,7 @@ fn read(shape: &Shape, object: &Value) -> Places {
 
 /// The places that a `fieldsV1` names.
 fn owned(shape: &Shape, fields: &Value) -> BTreeSet<String> {
-    assert_eq!(Set::read(fields).to_value(), *fields, "it reads back");
+    assert_eq!(FieldSet::read(fields).to_value(), *fields, "it reads back");
     let at = |pointer: &str| {
         let path: String = pointer[1..].split('/').map(|part| format!("/f:{part}")).collect();
         fields.pointer(&path)
@@ -257,8 +257,8 @@ fn deeds() -> impl Strategy<Value = Vec<Deed>> {
     proptest::collection::vec(prop_oneof![3 => apply, 1 => update], 1..12)
 }
 
-fn writer<'a>(name: &'a str, version: &'a str, force: bool) -> Writer<'a> {
-    Writer { name, api_version: version, subresource: "", time: "2026-01-01T00:00:00Z", force }
+fn writer<'a>(name: &'a str, version: &'a str, force: bool) -> FieldManager<'a> {
+    FieldManager { name, api_version: version, subresource: "", time: "2026-01-01T00:00:00Z", force }
 }
 
 /// What the object says of itself.
@@ -274,7 +274,7 @@ fn seen(shape: &Shape, object: &Value) -> World {
 }
 
 fn follow(shape: &Shape, deeds: Vec<Deed>) {
-    let (place, version) = (Place::of(&shape.kind), shape.kind.api_version());
+    let (place, version) = (SchemaPath::of(&shape.kind), shape.kind.api_version());
     let mut model = World::default();
     let mut live = built(shape, &Places::new());
     for deed in deeds {

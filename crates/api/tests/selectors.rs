@@ -1,7 +1,7 @@
 //! Selectors against what they say: requirements are drawn, written as a client writes them, and asked of drawn labels.
 use api::facet;
-use api::key::Key;
-use api::selector::{Fields, Labels};
+use api::object::key::Key;
+use api::selector::{FieldSelector, LabelSelector};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -91,12 +91,12 @@ proptest! {
         let text = text.join(",");
         let object = json!({"metadata": {"labels": labels}});
         let (facet, expected) = (facet::of("pods", &object), wants.iter().all(|(key, want, _)| want.holds(labels.get(key))));
-        let selector = Labels::parse(&text).expect(&text);
+        let selector = LabelSelector::parse(&text).expect(&text);
         prop_assert_eq!(selector.matches(&facet), expected, "{} of {:?}", text, labels);
         prop_assert_eq!(selector.matches_map(&object["metadata"]["labels"]), expected);
         let expressions: Option<Vec<Value>> = wants.iter().map(|(key, want, _)| want.expression(key)).collect();
         if let Some(expressions) = expressions {
-            let selector = Labels::of(&json!({"matchExpressions": expressions})).expect("a selector");
+            let selector = LabelSelector::of(&json!({"matchExpressions": expressions})).expect("a selector");
             prop_assert_eq!(selector.matches(&facet), expected);
         }
     }
@@ -116,7 +116,7 @@ proptest! {
         let object = json!({"metadata": {"name": name, "namespace": "a"}, "spec": {"nodeName": node}});
         let has = [name.as_str(), "a", node.as_str(), ""];
         let expected = terms.iter().all(|(path, value, equal)| (has[*path] == value) == *equal);
-        let fields = Fields::parse(&text, facet::fields::paths("pods")).expect(&text);
+        let fields = FieldSelector::parse(&text, api::kinds::selectable_fields::paths("pods")).expect(&text);
         prop_assert_eq!(fields.matches(&Key::new("pods", "a", &name), &facet::of("pods", &object)), expected, "{}", text);
     }
 }

@@ -3,19 +3,21 @@
 //! clients do, in `api::admission` those that controllers' objects pass too.
 pub mod certificates;
 pub mod default_ingress_class;
+pub mod join_token;
 pub mod namespace_lifecycle;
+pub mod node_restriction;
 pub mod persistent_volume_claim_resize;
 pub mod taint_nodes_by_condition;
 
-use crate::call::Call;
-use crate::draft;
-use crate::permission;
-use api::admission::request::{Notes, Operation, Plugin, Request, Who};
+use crate::authorization;
+use crate::request::resource::ResourceRequest;
+use crate::write::metadata;
+use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, UserInfo};
 use api::admission::{
     self as shared, default_storage_class, default_toleration_seconds, limit_ranger, pod_security, pod_topology_labels,
     priority, runtime_class, service_account, storage_object_in_use_protection,
 };
-use api::attempt::Attempt;
+use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use serde_json::Value;
 use store::view::View;
@@ -43,8 +45,8 @@ const ORDER: &[&Plugin] = &[
 ];
 
 /// One request on its way through the plug-ins.
-pub struct Door<'a> {
-    pub call: &'a Call,
+pub struct AdmissionChain<'a> {
+    pub call: &'a ResourceRequest,
     pub view: &'a View,
     pub operation: Operation,
     pub dry_run: bool,
@@ -52,7 +54,7 @@ pub struct Door<'a> {
     pub old: Option<&'a Value>,
 }
 
-impl Door<'_> {
+impl AdmissionChain<'_> {
     /// The mutating pass.
     ///
     /// # Errors
@@ -66,25 +68,27 @@ impl Door<'_> {
     ///
     /// # Errors
     /// The first refusal.
-    pub fn validate(&self, object: &Value) -> Result<Notes, Status> {
+    pub fn validate(&self, object: &Value) -> Result<AdmissionResponse, Status> {
         self.ask(&self.name(object), |request| shared::validate(ORDER, request, object))
     }
 
     fn name(&self, object: &Value) -> String {
         let named = self.call.target.name.as_str();
-        if named.is_empty() { draft::text(object, "name").to_owned() } else { named.to_owned() }
+        if named.is_empty() { metadata::text(object, "name").to_owned() } else { named.to_owned() }
     }
 
-    fn ask<T>(&self, name: &str, pass: impl FnOnce(&Request<'_>) -> T) -> T {
+    fn ask<T>(&self, name: &str, pass: impl FnOnce(&AdmissionRequest<'_>) -> T) -> T {
         let user = &self.call.user;
-        let may = |attempt: &Attempt<'_>| permission::decide(&self.call.room, self.view, user, attempt).is_ok();
-        pass(&Request {
+        let may = |attempt: &AuthorizationAttributes<'_>| {
+            authorization::authorize_at(&self.call.room, self.view, user, attempt).is_ok()
+        };
+        pass(&AdmissionRequest {
             operation: self.operation,
             kind: &self.call.kind,
             subresource: &self.call.target.subresource,
             namespace: &self.call.target.namespace,
             name,
-            user: Who { name: &user.name, groups: &user.groups },
+            user: UserInfo { name: &user.name, groups: &user.groups },
             dry_run: self.dry_run,
             old: self.old,
             cluster: self.view,

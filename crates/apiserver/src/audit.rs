@@ -4,12 +4,12 @@
 mod event;
 pub mod sink;
 
+use crate::encoding::negotiation;
+use crate::http::request::{Content, Pieces, Response, Upgrade};
 use crate::limits::AUDIT_OBJECT_BYTES_MAX;
-use crate::negotiate;
-use crate::request::{Content, Pieces, Response, Upgrade};
-use crate::room::Room;
+use crate::request::context::RequestContext;
 use crate::rules;
-use crate::trail::Trail;
+use crate::state::ServerState;
 use api::audit::{Level, Stage};
 use bytes::Bytes;
 use event::Event;
@@ -25,12 +25,12 @@ const STATUS_BYTES_MAX: usize = 4_096;
 const TRUNCATED: &str = "audit.k8s.io/truncated";
 
 /// Tells of a request that came in.
-pub fn received(room: &Room, trail: &Trail) {
+pub fn received(room: &ServerState, trail: &RequestContext) {
     emit(room, trail, Stage::RequestReceived, 0, None);
 }
 
 /// Waits until the sink has room for what is remembered of a request.
-pub async fn held(room: &Room, trail: &Trail) {
+pub async fn held(room: &ServerState, trail: &RequestContext) {
     let sink = room.parts.audit.as_ref().filter(|_| remembered(room, trail)).map(|audit| &audit.sink);
     if let Some(waiting) = sink.and_then(|sink| sink.room()) {
         waiting.await;
@@ -38,7 +38,7 @@ pub async fn held(room: &Room, trail: &Trail) {
 }
 
 /// Whether anything is remembered of a request.
-fn remembered(room: &Room, trail: &Trail) -> bool {
+fn remembered(room: &ServerState, trail: &RequestContext) -> bool {
     let stages = [Stage::RequestReceived, Stage::ResponseStarted, Stage::ResponseComplete];
     let policy = room.parts.audit.as_ref().map(|audit| &audit.policy);
     policy.is_some_and(|policy| stages.iter().any(|stage| policy.level(&trail.facts(), *stage) != Level::None))
@@ -46,7 +46,7 @@ fn remembered(room: &Room, trail: &Trail) -> bool {
 
 /// Tells of an answer; one that goes on is told of again at its end.
 #[must_use]
-pub fn answered(room: &Arc<Room>, trail: Trail, mut response: Response) -> Response {
+pub fn answered(room: &Arc<ServerState>, trail: RequestContext, mut response: Response) -> Response {
     if !remembered(room, &trail) {
         return response;
     }
@@ -82,14 +82,14 @@ pub fn answered(room: &Arc<Room>, trail: Trail, mut response: Response) -> Respo
 }
 
 /// Tells of a request that met a defect.
-pub fn panicked(room: &Room, trail: &Trail) {
+pub fn panicked(room: &ServerState, trail: &RequestContext) {
     emit(room, trail, Stage::Panic, 500, None);
 }
 
 /// The end of an answer that goes on, whoever ends it.
 struct End {
-    room: Arc<Room>,
-    trail: Trail,
+    room: Arc<ServerState>,
+    trail: RequestContext,
     code: u16,
 }
 
@@ -99,7 +99,7 @@ impl Drop for End {
     }
 }
 
-fn emit(room: &Room, trail: &Trail, stage: Stage, code: u16, answer: Option<(&str, &Bytes)>) {
+fn emit(room: &ServerState, trail: &RequestContext, stage: Stage, code: u16, answer: Option<(&str, &Bytes)>) {
     let Some(audit) = &room.parts.audit else { return };
     let level = audit.policy.level(&trail.facts(), stage);
     if level == Level::None {
@@ -122,7 +122,7 @@ fn emit(room: &Room, trail: &Trail, stage: Stage, code: u16, answer: Option<(&st
 }
 
 /// What the URL does not say of the object that is written, its body does: its name where it is created, and which one of that name.
-fn complete(event: &mut Event<'_>, trail: &Trail) {
+fn complete(event: &mut Event<'_>, trail: &RequestContext) {
     let writes = matches!(trail.verb, "create" | "update");
     // Whoever was refused was refused before the body was read.
     let Some(reference) = event.object_ref.as_mut().filter(|_| writes && trail.rule.is_some()) else { return };
@@ -155,8 +155,8 @@ struct Metadata {
 }
 
 /// JSON is looked through for this alone; other forms are read whole.
-fn named(trail: &Trail) -> Option<Named> {
-    if let (negotiate::Body::Json, true) = (form(trail.content_type()), trail.body.len() <= AUDIT_OBJECT_BYTES_MAX)
+fn named(trail: &RequestContext) -> Option<Named> {
+    if let (negotiation::Body::Json, true) = (form(trail.content_type()), trail.body.len() <= AUDIT_OBJECT_BYTES_MAX)
         && let Ok(found) = serde_json::from_slice::<Metadata>(&trail.body)
     {
         return Some(found.metadata);
@@ -207,10 +207,10 @@ fn decoded(media: Option<&str>, bytes: &Bytes) -> Option<Value> {
 }
 
 /// A patch in YAML is an object too; JSON patches are lists.
-fn form(media: Option<&str>) -> negotiate::Body {
-    match negotiate::media(media) {
-        "application/vnd.kubernetes.protobuf" => negotiate::Body::Protobuf,
-        media if media.ends_with("yaml") => negotiate::Body::Yaml,
-        _ => negotiate::Body::Json,
+fn form(media: Option<&str>) -> negotiation::Body {
+    match negotiation::media(media) {
+        "application/vnd.kubernetes.protobuf" => negotiation::Body::Protobuf,
+        media if media.ends_with("yaml") => negotiation::Body::Yaml,
+        _ => negotiation::Body::Json,
     }
 }

@@ -2,31 +2,33 @@
 pub mod authenticator;
 pub mod bearer;
 pub mod bootstrap;
-pub mod chain;
 pub mod claims;
 pub mod config;
-pub mod https;
+pub mod issuer_discovery;
 pub mod jwt;
 pub mod keys;
-pub mod memory;
 pub mod oidc;
 pub mod service_accounts;
 pub mod signer;
+pub mod token_cache;
+pub mod token_request;
+pub mod token_secret;
+pub mod union;
 pub mod webhook;
 
+use crate::authorization;
+use crate::http::request::Request;
 use crate::identity::User;
-use crate::permission;
-use crate::request::Request;
 use api::status::Status;
-use chain::Chain;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use union::TokenAuthenticators;
 
 /// The user that TLS proved, or else a token; nobody in particular where a path is open to everybody.
 ///
 /// # Errors
 /// 400 for a header that may hold a token and cannot be read, 401 if nothing was proved, or what should prove it is no good.
-pub async fn who(chain: &Chain, request: &Request, path: &str) -> Result<User, Status> {
+pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> Result<User, Status> {
     for name in [AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL] {
         request.credentials(&name)?;
     }
@@ -35,7 +37,7 @@ pub async fn who(chain: &Chain, request: &Request, path: &str) -> Result<User, S
     }
     match by_token(chain, &request.headers).await? {
         Some(user) => Ok(user),
-        None if permission::anonymous(path) => Ok(User::anonymous()),
+        None if authorization::anonymous(path) => Ok(User::anonymous()),
         None => Err(unauthorized()),
     }
 }
@@ -44,7 +46,7 @@ pub async fn who(chain: &Chain, request: &Request, path: &str) -> Result<User, S
 ///
 /// # Errors
 /// 401 if it proves nothing.
-pub async fn by_token(chain: &Chain, headers: &HeaderMap) -> Result<Option<User>, Status> {
+pub async fn by_token(chain: &TokenAuthenticators, headers: &HeaderMap) -> Result<Option<User>, Status> {
     let Some(token) = bearer::token(headers) else { return Ok(None) };
     match chain.known(&token, &[]).await {
         Ok(Some(known)) => Ok(Some(known.user)),

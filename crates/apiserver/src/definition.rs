@@ -1,8 +1,8 @@
 //! A CustomResourceDefinition on its way into the log: its names are accepted or not, and it is established in the same write,
 //! so its kind is served as soon as the write is applied.
-use crate::room::DEFINITIONS;
+use crate::state::DEFINITIONS;
 use api::kind::Kind;
-use api::kinds::acceptance::{self, Taken};
+use api::kinds::apiextensions::custom_resource_definition::names::{self, AcceptedNames};
 use api::revision::Millis;
 use api::status::Status;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 ///
 /// # Errors
 /// 405 in Kubernetes' words.
-pub fn open(view: &View, kind: &Kind) -> Result<(), Status> {
+pub fn check_not_terminating(view: &View, kind: &Kind) -> Result<(), Status> {
     if view.get(DEFINITIONS, "", &kind.resource).is_none_or(|definition| definition.facet.deleting.is_none()) {
         return Ok(());
     }
@@ -23,7 +23,7 @@ pub fn open(view: &View, kind: &Kind) -> Result<(), Status> {
     Err(Status::new(405, "MethodNotAllowed", message))
 }
 
-fn hold(value: &mut Value) {
+fn add_finalizer(value: &mut Value) {
     let meta = &mut value["metadata"];
     if !meta["deletionTimestamp"].is_null() {
         return;
@@ -37,22 +37,22 @@ fn hold(value: &mut Value) {
 
 /// Fills in status and the finalizer. What of it cannot be served, validation tells.
 pub fn establish(view: &View, old: Option<&Value>, value: &mut Value) {
-    hold(value);
+    add_finalizer(value);
     match old.and_then(|old| old.get("status")) {
         Some(status) => value["status"] = status.clone(),
         None => drop(value.as_object_mut().map(|value| value.remove("status"))),
     }
-    let mut taken = Taken::default();
+    let mut taken = AcceptedNames::default();
     for other in view.list(DEFINITIONS, None) {
         taken.note(value, &other.value());
     }
-    acceptance::settle(value, &taken, &Millis(rt::wall()).rfc3339());
+    names::update_status(value, &taken, &Millis(rt::wall()).rfc3339());
 }
 
 /// A definition whose deletion begins says so.
 pub fn terminate(kind: &Kind, value: &mut Value) {
     if &*kind.resource == DEFINITIONS {
-        acceptance::terminate(value, &Millis(rt::wall()).rfc3339());
+        names::terminate(value, &Millis(rt::wall()).rfc3339());
     }
 }
 

@@ -1,7 +1,9 @@
 //! Which groups, versions and resources there are: the legacy documents and the aggregated one (KEP-3352).
 //! A function of the kinds alone.
+pub mod openapi;
+
 use api::kind::{Kind, Subresource};
-use api::kinds::set::Kinds;
+use api::kinds::registry::KindRegistry;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -32,7 +34,7 @@ const GROUPS: [&str; 21] = [
 ];
 
 /// Those, then the others by name.
-fn ordered(kinds: &Kinds) -> Vec<&str> {
+fn ordered(kinds: &KindRegistry) -> Vec<&str> {
     let mut groups = kinds.groups();
     groups.sort_by_key(|name| (GROUPS.iter().position(|known| known == name).unwrap_or(GROUPS.len()), *name));
     groups
@@ -48,7 +50,7 @@ pub fn core_versions(address: &str) -> Value {
 
 /// `GET /apis`.
 #[must_use]
-pub fn groups(kinds: &Kinds) -> Value {
+pub fn groups(kinds: &KindRegistry) -> Value {
     let groups = ordered(kinds).into_iter().filter(|group| !group.is_empty()).filter_map(|name| group(kinds, name));
     let groups: Vec<Value> = groups
         .map(|mut group| {
@@ -64,7 +66,7 @@ pub fn groups(kinds: &Kinds) -> Value {
 
 /// `GET /apis/GROUP`; `None` if there is no such group.
 #[must_use]
-pub fn group(kinds: &Kinds, name: &str) -> Option<Value> {
+pub fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
     let versions: Vec<Value> = kinds
         .versions(name)
         .into_iter()
@@ -78,7 +80,7 @@ pub fn group(kinds: &Kinds, name: &str) -> Option<Value> {
 
 /// `GET /api/v1`, `GET /apis/GROUP/VERSION`; `None` if nobody serves it.
 #[must_use]
-pub fn resources(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
+pub fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
     let mut list = Vec::new();
     for kind in kinds.of(group, version) {
         let mut entry = json!({"name": &*kind.plural, "singularName": &*kind.singular, "namespaced": kind.namespaced,
@@ -105,7 +107,7 @@ pub fn resources(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
 
 /// Which version the kind is stored in, as a token that changes with it: the first bytes of the SHA-256 of its name. The legacy documents
 /// alone tell it. `None`: it is not stored, or in a version that nobody serves.
-fn storage_hash(kinds: &Kinds, kind: &Kind) -> Option<String> {
+fn storage_hash(kinds: &KindRegistry, kind: &Kind) -> Option<String> {
     // What is made up of what members say of themselves is stored nowhere.
     if !kind.stored() || !kind.has("create") {
         return None;
@@ -125,7 +127,7 @@ const STORAGE_HASH_BYTES: usize = 8;
 
 /// The whole of `/api` (`core`) or `/apis` in one document, as apidiscovery.k8s.io `version` has it.
 #[must_use]
-pub fn aggregated(kinds: &Kinds, core: bool, version: &str) -> Value {
+pub fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
     let mut items = Vec::new();
     for group in ordered(kinds).into_iter().filter(|group| group.is_empty() == core) {
         let versions: Vec<Value> = kinds

@@ -1,6 +1,6 @@
 //! The families of a Service's addresses. It gives no addresses.
-use crate::call::Call;
-use crate::draft;
+use crate::request::resource::ResourceRequest;
+use crate::write::metadata;
 use api::status::{Cause, Status};
 use serde_json::{Map, Value};
 
@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 ///
 /// # Errors
 /// 422.
-pub fn one(call: &Call, old: Option<&Value>, service: &Value) -> Result<(), Status> {
+pub fn one(call: &ResourceRequest, old: Option<&Value>, service: &Value) -> Result<(), Status> {
     let spec = &service["spec"];
     let same =
         |old: &Value| ["ipFamilyPolicy", "ipFamilies"].iter().all(|member| old["spec"][*member] == spec[*member]);
@@ -32,5 +32,5 @@ pub fn one(call: &Call, old: Option<&Value>, service: &Value) -> Result<(), Stat
             cause(&format!("spec.ipFamilies[{place}]"), family, "not configured on this cluster");
         }
     }
-    if causes.is_empty() { Ok(()) } else { Err(draft::invalid(&call.kind, draft::text(service, "name"), causes)) }
+    if causes.is_empty() { Ok(()) } else { Err(metadata::invalid(&call.kind, metadata::text(service, "name"), causes)) }
 }

@@ -1,12 +1,15 @@
 //! HTTP/1.1 and HTTP/2 over TLS on one port: bytes to `Request`, `Response` to bytes. It verifies who calls, bounds what
 //! they send, and knows nothing of Kubernetes beyond the shape of an error.
-use crate::coalesce;
+pub(crate) mod coalesce;
+pub mod request;
+pub mod websocket;
+
+use crate::http::request::{Content, Duplex, Pieces, Request, Response};
 use crate::identity::User;
 use crate::limits::{
     BODY_READ_MAX, CONNECTIONS_MAX, GZIP_BYTES_MIN, HANDSHAKE_MAX, HEADER_BYTES_MAX, HEADER_READ_MAX, IDLE_MAX,
     PASSED_OVER_BYTES_MAX, PASSED_OVER_MAX, SHUTDOWN_MAX, STRANGE_BYTES_MAX, STRANGE_MAX, STREAMS_MAX,
 };
-use crate::request::{Content, Duplex, Pieces, Request, Response};
 use crate::server::ApiServer;
 use api::limits::REQUEST_BYTES_MAX;
 use api::status::Status;

@@ -1,5 +1,5 @@
 //! Who asks: a verified client certificate names its user (CN) and groups (O). It believes nobody that TLS did not prove.
-use api::reserved::AGENT_PURPOSE;
+use api::reserved_names::AGENT_PURPOSE;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

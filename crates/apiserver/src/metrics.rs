@@ -2,7 +2,7 @@
 pub mod page;
 
 use crate::limits::METRIC_SHARDS;
-use crate::trail::Trail;
+use crate::request::context::RequestContext;
 use dashmap::DashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -49,7 +49,7 @@ struct Durations {
 
 impl Metrics {
     /// One request and its answer.
-    pub fn answered(&self, trail: &Trail, code: u16, took: Duration) {
+    pub fn answered(&self, trail: &RequestContext, code: u16, took: Duration) {
         let labels = labels(trail);
         if !trail.long_running() {
             let known = self.durations.get(labels.as_str());
@@ -91,7 +91,7 @@ fn count(counts: &DashMap<String, AtomicU64, Fixed>, labels: String) {
 }
 
 /// The labels of a request but for its code, in the order of their names.
-fn labels(trail: &Trail) -> String {
+fn labels(trail: &RequestContext) -> String {
     let dry_run = if trail.dry_run { "All" } else { "" };
     let target = trail.target.as_ref().filter(|_| trail.known);
     let (group, resource, subresource, version, scope) = target.map_or(("", "", "", "", ""), |target| {
@@ -110,7 +110,7 @@ fn labels(trail: &Trail) -> String {
 }
 
 /// The verb as the metrics of Kubernetes name it.
-fn verb(trail: &Trail) -> &'static str {
+fn verb(trail: &RequestContext) -> &'static str {
     match trail.verb {
         "get" => "GET",
         "list" => "LIST",

@@ -1,14 +1,14 @@
 //! What each kind's writers may not say of it, as Kubernetes' registry strategies have it (pkg/registry): it is put back or made,
 //! silently, before anything is judged. It refuses nothing and asks nobody.
-use crate::call::Call;
-use crate::draft;
 use crate::identity::User;
+use crate::request::resource::ResourceRequest;
 use crate::template_generation;
+use crate::write::metadata;
 use api::revision::Millis;
 use serde_json::{Map, Value, json};
 
 /// What a new object gets beside what its author said.
-pub fn create(call: &Call, value: &mut Value) {
+pub fn create(call: &ResourceRequest, value: &mut Value) {
     template_generation::begin(call, value);
     if is(call, "certificates.k8s.io", "CertificateSigningRequest") {
         requester(&call.user, value);
@@ -39,7 +39,7 @@ fn requester(user: &User, value: &mut Value) {
 }
 
 /// What an update of the object itself leaves as it was.
-pub fn update(call: &Call, old: &Value, new: &mut Value) {
+pub fn update(call: &ResourceRequest, old: &Value, new: &mut Value) {
     template_generation::keep(call, old, new);
     if is(call, "certificates.k8s.io", "CertificateSigningRequest") {
         keep(old, new, "spec");
@@ -88,7 +88,7 @@ fn service(old: &Value, new: &mut Value) {
 }
 
 /// What `/status` leaves as it was, or completes.
-pub fn status(call: &Call, old: &Value, new: &mut Value) {
+pub fn status(call: &ResourceRequest, old: &Value, new: &mut Value) {
     template_generation::keep(call, old, new);
     if is(call, "", "Pod") {
         let given = |value: &Value| value["status"]["qosClass"].as_str().is_some_and(|class| !class.is_empty());
@@ -152,14 +152,14 @@ fn stamp(old: &Value, new: &mut Value) {
 
 /// The object as a smaller subresource may change it.
 #[must_use]
-pub fn narrowed(subresource: &str, old: &Value, wanted: &Value) -> Value {
+pub fn apply_subresource(subresource: &str, old: &Value, wanted: &Value) -> Value {
     match subresource {
         "finalize" => with(old, wanted, "spec", "finalizers"),
         "ephemeralcontainers" => with(old, wanted, "spec", "ephemeralContainers"),
         "approval" => {
             let mut new = with(old, wanted, "status", "conditions");
             stamp(old, &mut new);
-            draft::take_meta(&mut new, wanted, &["annotations", "labels"]);
+            metadata::take_meta(&mut new, wanted, &["annotations", "labels"]);
             new
         }
         "resize" => resized(old, wanted),
@@ -215,6 +215,6 @@ fn keep(old: &Value, new: &mut Value, member: &str) {
     }
 }
 
-fn is(call: &Call, group: &str, kind: &str) -> bool {
+fn is(call: &ResourceRequest, group: &str, kind: &str) -> bool {
     (&*call.kind.group, &*call.kind.kind) == (group, kind)
 }

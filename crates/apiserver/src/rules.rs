@@ -1,14 +1,14 @@
 //! The way to the pure functions of `api`: decoding, fields, defaults, validation, patches. Nothing is decided here.
-use crate::call::Call;
-use crate::draft;
-use crate::negotiate::{Body, Patch};
-use crate::query::WriteOptions;
-use api::apply::Writer;
-use api::apply::place::Place;
+use crate::encoding::negotiation::{Body, Patch};
+use crate::request::options::WriteOptions;
+use crate::request::resource::ResourceRequest;
+use crate::write::metadata;
 use api::codec::{json, protobuf, yaml};
 use api::kind::Kind;
 use api::schema;
 use api::schema::structure::message;
+use api::server_side_apply::FieldManager;
+use api::server_side_apply::schema_path::SchemaPath;
 use api::status::Status;
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ pub fn decode(kind: &Kind, form: Body, bytes: &[u8]) -> Result<(Value, Vec<Strin
         );
         return Err(Status::bad_request(unrecognized(kind, &why, bytes)));
     }
-    draft::identify(kind, &mut value)?;
+    metadata::check_type_meta(kind, &mut value)?;
     let mut complaints = check_fields(kind, &mut value)?;
     complaints.extend(duplicates);
     if complaints.len() > 1 {
@@ -176,7 +176,12 @@ pub fn patch(kind: &Kind, way: Patch, old: &Value, patch: &Value) -> Result<Valu
 ///
 /// # Errors
 /// 409 that names what others own.
-pub fn apply(call: &Call, old: Option<&Value>, wanted: &Value, options: &WriteOptions) -> Result<Value, Status> {
+pub fn apply(
+    call: &ResourceRequest,
+    old: Option<&Value>,
+    wanted: &Value,
+    options: &WriteOptions,
+) -> Result<Value, Status> {
     let mut wanted = wanted.clone();
     let status = call.target.subresource == "status";
     if let Some(members) = wanted.as_object_mut() {
@@ -187,20 +192,30 @@ pub fn apply(call: &Call, old: Option<&Value>, wanted: &Value, options: &WriteOp
         });
     }
     if status
-        && !draft::labelled_with_status(&call.kind)
+        && !metadata::labelled_with_status(&call.kind)
         && let Some(meta) = wanted.get_mut("metadata").and_then(Value::as_object_mut)
     {
         meta.remove("labels");
     }
-    api::apply::apply(Place::of(&call.kind), old, &wanted, writer(call, options, &call.kind.api_version(), &now()))
+    api::server_side_apply::apply(
+        SchemaPath::of(&call.kind),
+        old,
+        &wanted,
+        writer(call, options, &call.kind.api_version(), &now()),
+    )
 }
 
 /// Notes in `new` who owns what, after any other write.
-pub fn note(call: &Call, old: Option<&Value>, new: &mut Value, options: &WriteOptions) {
+pub fn note(call: &ResourceRequest, old: Option<&Value>, new: &mut Value, options: &WriteOptions) {
     // Whoever makes an object does not own its status, which has a path of its own.
     let unowned = old.is_none() && call.kind.subresource("status").is_some();
     let status = new.as_object_mut().filter(|_| unowned).and_then(|new| new.remove("status"));
-    api::apply::note(Place::of(&call.kind), old, new, writer(call, options, &call.kind.api_version(), &now()));
+    api::server_side_apply::note(
+        SchemaPath::of(&call.kind),
+        old,
+        new,
+        writer(call, options, &call.kind.api_version(), &now()),
+    );
     if let Some(status) = status {
         new["status"] = status;
     }
@@ -210,8 +225,13 @@ fn now() -> String {
     api::revision::Millis(rt::wall()).rfc3339().to_string()
 }
 
-fn writer<'a>(call: &'a Call, options: &'a WriteOptions, api_version: &'a str, time: &'a str) -> Writer<'a> {
-    Writer {
+fn writer<'a>(
+    call: &'a ResourceRequest,
+    options: &'a WriteOptions,
+    api_version: &'a str,
+    time: &'a str,
+) -> FieldManager<'a> {
+    FieldManager {
         name: call.manager(&options.manager),
         api_version,
         subresource: &call.target.subresource,

@@ -1,23 +1,30 @@
 //! The server without sockets: a request in, a response out. It finds who asks, what for, and the verb that does it.
-use crate::attempt::{self, demanded};
 use crate::audit;
-use crate::call::{Call, no_resource, not_allowed};
-use crate::flight::Place;
+use crate::authorization::attributes::{self, demanded};
+use crate::authorization::history;
+use crate::authorization::{self, authorize};
+use crate::encoding::negotiation::{Offer, ResponseFormat, form, routed};
+use crate::encoding::{decode, object, pretty};
+use crate::filters::max_in_flight::InFlightGuard;
+use crate::filters::{impersonation, timeout};
+use crate::handlers::non_resource;
+use crate::handlers::{binding, eviction, reviews, scale, token};
+use crate::http::request::{Arriving, Request, Response};
 use crate::identity::User;
 use crate::limits::REQUEST_MAX;
-use crate::negotiate::{Form, Offer, form, routed};
-use crate::permission::{self, check};
-use crate::query::{Parameters, list_options};
-use crate::read;
-use crate::request::{Arriving, Request, Response};
-use crate::room::{Parts, Room};
-use crate::route::{self, Route, Target};
-use crate::trail::{AUDIT_ID, Trail};
-use crate::verbs::{bind, collection, create, delete, evict, get, list, patch, review, scale, token, update, watch};
-use crate::{authentication, body, deadline, impersonation, past, paths, pretty, shape, streams};
-use api::attempt::Attempt;
+use crate::read::consistency;
+use crate::read::{get, list, watch};
+use crate::request::context::{AUDIT_ID, RequestContext};
+use crate::request::info::{self, RequestInfo, Route};
+use crate::request::options::{Parameters, list_options};
+use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
+use crate::state::{ServerConfig, ServerState};
+use crate::verbs::{create, delete, patch, update};
+use crate::write::delete_collection;
+use crate::{authentication, streams};
+use api::as_of::Moment;
+use api::authorization::AuthorizationAttributes;
 use api::kind::Kind;
-use api::moment::Moment;
 use api::status::Status;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
@@ -30,13 +37,13 @@ use store::view::View;
 /// The API server. Cloning it clones the handle.
 #[derive(Clone)]
 pub struct ApiServer {
-    room: Arc<Room>,
+    room: Arc<ServerState>,
 }
 
 impl ApiServer {
     #[must_use]
-    pub fn new(parts: Parts) -> Self {
-        Self { room: Arc::new(Room::new(parts)) }
+    pub fn new(parts: ServerConfig) -> Self {
+        Self { room: Arc::new(ServerState::new(parts)) }
     }
 
     /// Answers a request. An error is a response too.
@@ -48,7 +55,7 @@ impl ApiServer {
     /// As `handle`, for a body that has not come yet. It is not waited for if the request is refused.
     pub fn handle_with<'a>(&'a self, request: Request, body: Arriving<'a>) -> BoxFuture<'a, Response> {
         Box::pin(async move {
-            let mut trail = Trail::new(&request);
+            let mut trail = RequestContext::new(&request);
             let accept = request.headers.get(ACCEPT).cloned();
             let accept = accept.as_ref().and_then(|value| value.to_str().ok());
             let people = pretty::wanted(&request);
@@ -57,8 +64,8 @@ impl ApiServer {
             let response = match answered {
                 Ok(Ok(response)) if people && written(&trail) => pretty::indented(response),
                 Ok(Ok(response)) => response,
-                Ok(Err(status)) if people => pretty::indented(shape::refused(accept, status)),
-                Ok(Err(status)) => shape::refused(accept, status),
+                Ok(Err(status)) if people => pretty::indented(object::refused(accept, status)),
+                Ok(Err(status)) => object::refused(accept, status),
                 Err(_) => {
                     tracing::error!(path = trail.uri(), "a request panicked");
                     audit::panicked(&self.room, &trail);
@@ -74,12 +81,12 @@ impl ApiServer {
 
     /// Whether `user` may do it, as far as `view` says: for who decides by permissions and is no request.
     #[must_use]
-    pub fn may(&self, view: &View, user: &User, attempt: &Attempt<'_>) -> bool {
-        permission::decide(&self.room, view, user, attempt).is_ok()
+    pub fn may(&self, view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> bool {
+        authorization::authorize_at(&self.room, view, user, attempt).is_ok()
     }
 
     /// What this server has at hand.
-    pub(crate) fn room(&self) -> &Arc<Room> {
+    pub(crate) fn room(&self) -> &Arc<ServerState> {
         &self.room
     }
 
@@ -89,14 +96,19 @@ impl ApiServer {
     }
 
     /// Answers a request whose `body` is read only once it is authorized and has its place.
-    async fn answer(&self, request: Request, body: Arriving<'_>, trail: &mut Trail) -> Result<Response, Status> {
+    async fn answer(
+        &self,
+        request: Request,
+        body: Arriving<'_>,
+        trail: &mut RequestContext,
+    ) -> Result<Response, Status> {
         let full = request.uri.path().to_owned();
-        let (moment, path) = route::as_of(&full).map_err(|text| route::no_moment(&text))?;
+        let (moment, path) = info::as_of(&full).map_err(|text| info::no_moment(&text))?;
         let user = self.user(&request, path, trail).await?;
         if let Some(told) = impersonation::nameless(&request) {
             return Ok(told);
         }
-        let route = route::parse(path).ok_or_else(|| Status::new(404, "NotFound", format!("no such path: {path}")))?;
+        let route = info::parse(path).ok_or_else(|| Status::new(404, "NotFound", format!("no such path: {path}")))?;
         let query = Parameters::parse(request.uri.query())?;
         let target = match route {
             Route::Resource(target) => Arc::new(target),
@@ -106,36 +118,36 @@ impl ApiServer {
             }
         };
         if moment.is_some() {
-            past::reads(&request, Some(&target))?;
+            history::reads(&request, Some(&target))?;
         }
         trail.verb = verb(&request, &target, &query);
         trail.target = Some(target.clone());
         let lasting = trail.long_running();
-        let most = if lasting { REQUEST_MAX } else { deadline::of(&query)? };
+        let most = if lasting { REQUEST_MAX } else { timeout::of(&query)? };
         let parsed = Parsed { request, user, path, query, moment };
-        if past::is_moment(&target) {
-            return deadline::within(most, self.moment(parsed, &target, trail)).await;
+        if history::is_moment(&target) {
+            return timeout::within(most, self.moment(parsed, &target, trail)).await;
         }
         if lasting {
             // Only its beginning has a deadline, and a place if it rebuilds the past.
-            let (ask, _) = deadline::within(most, self.begin(parsed, target, body, trail)).await?;
+            let (ask, _) = timeout::within(most, self.begin(parsed, target, body, trail)).await?;
             return self.call(ask, trail).await;
         }
         let whole = async {
             let (ask, _place) = self.begin(parsed, target, body, trail).await?;
             self.call(ask, trail).await
         };
-        deadline::within(most, whole).await
+        timeout::within(most, whole).await
     }
 
     /// Authorizes a request for a resource and gives it a place; only then are the past rebuilt and the body read.
     async fn begin(
         &self,
         parsed: Parsed<'_>,
-        target: Arc<Target>,
+        target: Arc<RequestInfo>,
         body: Arriving<'_>,
-        trail: &mut Trail,
-    ) -> Result<(Ask, Option<Place>), Status> {
+        trail: &mut RequestContext,
+    ) -> Result<(Ask, Option<InFlightGuard>), Status> {
         let Parsed { mut request, user, path, query, moment } = parsed;
         let room = &self.room;
         audit::received(room, trail);
@@ -143,20 +155,20 @@ impl ApiServer {
         room.member().illness().map_or(Ok(()), |why| Err(Status::unavailable(why)))?;
         trail.known = known(room, &room.member().view(), &target).is_some();
         let fields = demanded(query.get("fieldSelector"));
-        let attempt = attempt::of(&target, trail.verb, &fields);
-        trail.rule = Some(check(room, &user, &attempt).await?);
+        let attempt = attributes::of(&target, trail.verb, &fields);
+        trail.rule = Some(authorize(room, &user, &attempt).await?);
         if trail.verb == "get" && matches!(target.subresource.as_str(), "exec" | "attach" | "portforward") {
             // A WebSocket begins with GET, but what it does is no reading (Kubernetes' AuthorizePodWebsocketUpgradeCreatePermission).
-            check(room, &user, &Attempt { verb: "create", ..attempt }).await?;
+            authorize(room, &user, &AuthorizationAttributes { verb: "create", ..attempt }).await?;
         }
         // Who may do what is a question about today, wherever it is asked: it needs no past.
-        let rebuilt = moment.as_ref().filter(|_| !past::review(&request.method, &target));
+        let rebuilt = moment.as_ref().filter(|_| !history::review(&request.method, &target));
         if rebuilt.is_some() {
-            past::may(room, &user, &attempt).await?;
+            history::may(room, &user, &attempt).await?;
         }
         let place = self.enter(trail, path, &user, rebuilt.is_some()).await?;
         let past = match (rebuilt, &moment) {
-            (Some(moment), _) => Some(past::at(room, moment, &user, &attempt).await?),
+            (Some(moment), _) => Some(history::at(room, moment, &user, &attempt).await?),
             (None, Some(_)) => Some(room.member().view()),
             (None, None) => None,
         };
@@ -171,19 +183,24 @@ impl ApiServer {
     }
 
     /// Answers which revision a moment is, for who may read the past.
-    async fn moment(&self, parsed: Parsed<'_>, target: &Target, trail: &mut Trail) -> Result<Response, Status> {
+    async fn moment(
+        &self,
+        parsed: Parsed<'_>,
+        target: &RequestInfo,
+        trail: &mut RequestContext,
+    ) -> Result<Response, Status> {
         audit::received(&self.room, trail);
-        let checked = check(&self.room, &parsed.user, &attempt::of(target, trail.verb, &[])).await;
+        let checked = authorize(&self.room, &parsed.user, &attributes::of(target, trail.verb, &[])).await;
         trail.rule = Some(match checked {
             // Clients read other namespaces than that of their context too, and there they are asked again.
-            Err(_) if past::anywhere(&self.room, &parsed.user) => "may read the past of a namespace".into(),
+            Err(_) if history::anywhere(&self.room, &parsed.user) => "may read the past of a namespace".into(),
             checked => checked?,
         });
         if trail.verb != "get" || parsed.moment.is_some() {
             return Err(not_allowed());
         }
         let _place = self.enter(trail, parsed.path, &parsed.user, true).await?;
-        past::moment(&self.room, target).await
+        history::moment(&self.room, target).await
     }
 
     /// Answers a request for what is no resource.
@@ -192,21 +209,21 @@ impl ApiServer {
         route: Route,
         parsed: Parsed<'_>,
         body: Arriving<'_>,
-        trail: &mut Trail,
+        trail: &mut RequestContext,
     ) -> Result<Response, Status> {
         let Parsed { mut request, user, path, query, moment } = parsed;
         if moment.is_some() {
-            past::reads(&request, None)?;
+            history::reads(&request, None)?;
         }
         // How long these take is bounded elsewhere; a wish that cannot be read is refused everywhere.
-        let most = deadline::of(&query)?;
+        let most = timeout::of(&query)?;
         audit::received(&self.room, trail);
-        trail.rule = Some(paths::check(&self.room, &user, &request.method, path).await?);
+        trail.rule = Some(non_resource::check(&self.room, &user, &request.method, path).await?);
         let _place = self.enter(trail, path, &user, false).await?;
         let past = match &moment {
             // Which kinds there are is told even where there is nothing to be read, so that clients come to ask and are told why.
-            Some(moment) if !permission::anonymous(path) && past::anywhere(&self.room, &user) => {
-                deadline::within(most, read::past(&self.room, moment)).await.ok()
+            Some(moment) if !authorization::anonymous(path) && history::anywhere(&self.room, &user) => {
+                timeout::within(most, consistency::past(&self.room, moment)).await.ok()
             }
             _ => None,
         };
@@ -214,14 +231,20 @@ impl ApiServer {
             request.body = body.await?;
             trail.body = request.body.clone();
         }
-        let asked = paths::Asked { request: &request, user: &user, path, query: &query, past };
-        paths::answer(&self.room, route, asked).await
+        let asked = non_resource::Asked { request: &request, user: &user, path, query: &query, past };
+        non_resource::answer(&self.room, route, asked).await
     }
 
     /// Gives a request its place among those that are served. What lasts takes one only while it rebuilds the past.
-    async fn enter(&self, trail: &Trail, path: &str, user: &User, past: bool) -> Result<Option<Place>, Status> {
+    async fn enter(
+        &self,
+        trail: &RequestContext,
+        path: &str,
+        user: &User,
+        past: bool,
+    ) -> Result<Option<InFlightGuard>, Status> {
         // Probes are let in at any time: a crowded server is not a dead one.
-        let counted = (past || !trail.long_running()) && !permission::anonymous(path);
+        let counted = (past || !trail.long_running()) && !authorization::anonymous(path);
         let place = counted.then(|| self.room.flight.enter(trail.mutating(), user.operates())).transpose()?;
         // Those that wait have their places, so that they are no more than may be in flight.
         audit::held(&self.room, trail).await;
@@ -229,29 +252,29 @@ impl ApiServer {
     }
 
     /// Who asks, and in whose name.
-    async fn user(&self, request: &Request, path: &str, trail: &mut Trail) -> Result<User, Status> {
+    async fn user(&self, request: &Request, path: &str, trail: &mut RequestContext) -> Result<User, Status> {
         let user = trail.user.insert(authentication::who(&self.room.chain, request, path).await?);
-        trail.acts_as = impersonation::stand_in(&self.room, user, request).await?;
+        trail.acts_as = impersonation::impersonated_user(&self.room, user, request).await?;
         Ok(trail.acts_as.as_ref().unwrap_or(user).clone())
     }
 
     /// The kind at the target. One that this member does not know yet may have been defined a moment ago through another.
-    async fn kind(&self, target: &Target) -> Result<Arc<Kind>, Status> {
+    async fn kind(&self, target: &RequestInfo) -> Result<Arc<Kind>, Status> {
         if let Some(kind) = known(&self.room, &self.room.member().view(), target) {
             return Ok(kind);
         }
         if self.room.member().leading().is_some() {
             return Err(no_resource());
         }
-        known(&self.room, &*read::newest(&self.room).await?, target).ok_or_else(no_resource)
+        known(&self.room, &*consistency::newest(&self.room).await?, target).ok_or_else(no_resource)
     }
 
     /// Does what an authorized request asks for.
-    async fn call(&self, ask: Ask, trail: &Trail) -> Result<Response, Status> {
+    async fn call(&self, ask: Ask, trail: &RequestContext) -> Result<Response, Status> {
         let Ask { request, user, target, kind, query, past } = ask;
         let verb = trail.verb;
         let stream = streams::is(&target);
-        let form = if stream { Form::Json } else { asked(&request, &kind, &target, verb)? };
+        let form = if stream { ResponseFormat::Json } else { asked(&request, &kind, &target, verb)? };
         if kind.namespaced && target.namespace.is_empty() && !matches!(verb, "list" | "watch") {
             // A namespaced object is addressed in its namespace; collections may be read across all.
             return Err(if target.name.is_empty() { not_allowed() } else { no_resource() });
@@ -261,7 +284,7 @@ impl ApiServer {
         }
         path_segment(&kind, &target)?;
         let origin = trail.origin();
-        let call = Call { room: self.room.clone(), request, user, target, kind, query, form, past, origin };
+        let call = ResourceRequest { room: self.room.clone(), request, user, target, kind, query, form, past, origin };
         let deprecated: Vec<String> = call.kind.deprecated.as_deref().map(str::to_owned).into_iter().collect();
         let done =
             if call.target.subresource.is_empty() { object(call, verb).await } else { subresource(call, verb).await };
@@ -270,7 +293,7 @@ impl ApiServer {
 }
 
 /// The kind at the target, as `view` has it.
-fn known(room: &Room, view: &View, target: &Target) -> Option<Arc<Kind>> {
+fn known(room: &ServerState, view: &View, target: &RequestInfo) -> Option<Arc<Kind>> {
     room.kinds(view).get(&target.group, &target.version, &target.resource).cloned()
 }
 
@@ -289,16 +312,16 @@ struct Parsed<'a> {
 struct Ask {
     request: Request,
     user: User,
-    target: Arc<Target>,
+    target: Arc<RequestInfo>,
     kind: Arc<Kind>,
     query: Parameters,
     past: Option<Arc<View>>,
 }
 
 /// What no object can be called is not looked for.
-fn path_segment(kind: &Kind, target: &Target) -> Result<(), Status> {
+fn path_segment(kind: &Kind, target: &RequestInfo) -> Result<(), Status> {
     let name = target.name.as_str();
-    let wrong = if kind.stored() { api::name::path_segment(name) } else { Vec::new() };
+    let wrong = if kind.stored() { api::validation::names::path_segment(name) } else { Vec::new() };
     if wrong.is_empty() {
         return Ok(());
     }
@@ -306,22 +329,22 @@ fn path_segment(kind: &Kind, target: &Target) -> Result<(), Status> {
 }
 
 /// Whether the answer is written by this server, and in the form that was asked for.
-fn written(trail: &Trail) -> bool {
+fn written(trail: &RequestContext) -> bool {
     let path = trail.uri.path();
-    !trail.long_running() && pretty::negotiated(route::as_of(path).map_or(path, |(_, path)| path))
+    !trail.long_running() && pretty::negotiated(info::as_of(path).map_or(path, |(_, path)| path))
 }
 
 /// The verb that permissions speak of. `?watch=1` on one object watches that object.
-fn verb(request: &Request, target: &Target, query: &Parameters) -> &'static str {
+fn verb(request: &Request, target: &RequestInfo, query: &Parameters) -> &'static str {
     let watch = query.flag("watch");
-    match route::verb(&request.method, target, watch && target.name.is_empty()) {
+    match info::verb(&request.method, target, watch && target.name.is_empty()) {
         "get" if watch && target.subresource.is_empty() => "watch",
         verb => verb,
     }
 }
 
 /// The form of the answer.
-fn asked(request: &Request, kind: &Kind, target: &Target, verb: &str) -> Result<Form, Status> {
+fn asked(request: &Request, kind: &Kind, target: &RequestInfo, verb: &str) -> Result<ResponseFormat, Status> {
     let accept = request.header(ACCEPT);
     if !kind.custom() {
         routed(accept, matches!(verb, "list" | "watch"))?;
@@ -331,17 +354,17 @@ fn asked(request: &Request, kind: &Kind, target: &Target, verb: &str) -> Result<
     form(accept, Offer { converted: kind.stored() && own, protobuf: !kind.custom(), watch: verb == "watch" })
 }
 
-async fn object(call: Call, verb: &str) -> Result<Response, Status> {
+async fn object(call: ResourceRequest, verb: &str) -> Result<Response, Status> {
     if &*call.kind.resource == "componentstatuses" {
-        return crate::component::answer(&call, verb).await;
+        return crate::handlers::component_status::answer(&call, verb).await;
     }
     if !call.kind.stored() {
         return match (verb, &*call.kind.kind) {
             ("create", "Binding") => {
-                let named = body::plain(&call.request)?.unwrap_or_default();
-                bind::bind(&call, crate::draft::text(&named, "name")).await
+                let named = decode::plain(&call.request)?.unwrap_or_default();
+                binding::bind(&call, crate::write::metadata::text(&named, "name")).await
             }
-            ("create", _) => review::review(&call).await,
+            ("create", _) => reviews::review(&call).await,
             _ => Err(not_allowed()),
         };
     }
@@ -359,21 +382,21 @@ async fn object(call: Call, verb: &str) -> Result<Response, Status> {
         "update" if !call.target.name.is_empty() => update::update(&call).await,
         "patch" if !call.target.name.is_empty() => patch::patch(&call).await,
         "delete" => delete::delete(&call).await,
-        "deletecollection" => collection::delete_collection(&call).await,
+        "deletecollection" => delete_collection::delete_collection(&call).await,
         _ => Err(not_allowed()),
     }
 }
 
-async fn subresource(call: Call, verb: &str) -> Result<Response, Status> {
+async fn subresource(call: ResourceRequest, verb: &str) -> Result<Response, Status> {
     let name = call.target.subresource.as_str();
     if call.kind.subresource(name).is_none() {
         return Err(no_resource());
     }
     match (name, verb) {
         ("scale", "get" | "update" | "patch") => scale::scale(call).await,
-        ("binding", "create") => bind::bind(&call, &call.target.name).await,
+        ("binding", "create") => binding::bind(&call, &call.target.name).await,
         ("token", "create") => token::request(&call).await,
-        ("eviction", "create") => evict::evict(&call).await,
+        ("eviction", "create") => eviction::evict(&call).await,
         _ if streams::is(&call.target) => streams::stream(call).await,
         (_, "get") if update::writable(&call.kind, name, "get") => get::get(&call).await,
         (_, "update") if update::writable(&call.kind, name, "update") => update::update(&call).await,

@@ -1,12 +1,12 @@
 //! Addresses and node ports of Services. Each is claimed by an object of its own, written in the same command as the Service
 //! under the condition that nobody has it: two Services cannot get one address, however they race.
-use crate::call::Call;
-use crate::draft;
 use crate::families;
 use crate::limits::DRAW_ATTEMPTS;
+use crate::request::resource::ResourceRequest;
+use crate::write::metadata;
 use api::command::{Change, Condition, Write};
-use api::key::Key;
-use api::planted::{Bug, planted};
+use api::injected_bugs::{Bug, injected};
+use api::object::key::Key;
 use api::status::{Cause, Status};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ const NODE_PORTS: std::ops::Range<u16> = 30_000..32_768;
 const ADDRESS_FIELD: &str = "spec.clusterIPs";
 
 /// One claim that a Service makes.
-pub struct Claim {
+pub struct Allocation {
     pub write: Write,
     /// We chose it, so another will do.
     pub drawn: bool,
@@ -39,10 +39,10 @@ pub struct Claim {
     value: String,
 }
 
-impl Claim {
+impl Allocation {
     /// What the author of a Service is told whose claim somebody else has.
     #[must_use]
-    pub fn taken(&self, call: &Call, service: &Value) -> Status {
+    pub fn taken(&self, call: &ResourceRequest, service: &Value) -> Status {
         let value = &self.value;
         let message = if self.field == ADDRESS_FIELD {
             format!("Invalid value: [{value:?}]: failed to allocate IP {value}: provided IP is already allocated")
@@ -51,13 +51,13 @@ impl Claim {
             format!("Invalid value: {port}: provided port is already allocated")
         };
         let cause = Cause { reason: "FieldValueInvalid", message, field: self.field.clone() };
-        draft::invalid(&call.kind, draft::text(service, "name"), vec![cause])
+        metadata::invalid(&call.kind, metadata::text(service, "name"), vec![cause])
     }
 }
 
 /// Whether the call is about Services.
 #[must_use]
-pub fn is(call: &Call) -> bool {
+pub fn is(call: &ResourceRequest) -> bool {
     &*call.kind.resource == "services"
 }
 
@@ -65,7 +65,12 @@ pub fn is(call: &Call) -> bool {
 ///
 /// # Errors
 /// 422 for an address outside the network, 500 if the draw finds nothing free.
-pub fn claim(call: &Call, view: &View, old: Option<&Value>, new: &mut Value) -> Result<Vec<Claim>, Status> {
+pub fn allocate(
+    call: &ResourceRequest,
+    view: &View,
+    old: Option<&Value>,
+    new: &mut Value,
+) -> Result<Vec<Allocation>, Status> {
     if !is(call) {
         return Ok(Vec::new());
     }
@@ -74,19 +79,19 @@ pub fn claim(call: &Call, view: &View, old: Option<&Value>, new: &mut Value) -> 
         new["spec"] = json!({});
     }
     if let Some(old) = old {
-        take_over(&old["spec"], &mut new["spec"]);
+        keep_allocated(&old["spec"], &mut new["spec"]);
     }
     families::one(call, old, new)?;
     in_range(call, old, new)?;
     address(call, view, new, &mut drawn)?;
     ports(view, &mut new["spec"], &mut drawn)?;
-    let had = old.map(held).unwrap_or_default();
-    let has = held(new);
+    let had = old.map(allocated_keys).unwrap_or_default();
+    let has = allocated_keys(new);
     let fresh = has.iter().filter(|(key, _)| !had.contains_key(*key));
     let mut claims = Vec::new();
-    for (key, field) in fresh.filter(|_| !planted(Bug::ClaimsNothing)) {
+    for (key, field) in fresh.filter(|_| !injected(Bug::ClaimsNothing)) {
         let change = Change::Put(claimant(call, key, new)?);
-        claims.push(Claim {
+        claims.push(Allocation {
             write: Write { key: key.clone(), condition: Condition::Absent, change },
             drawn: drawn.contains(key),
             field: field.clone(),
@@ -100,24 +105,29 @@ pub fn claim(call: &Call, view: &View, old: Option<&Value>, new: &mut Value) -> 
 
 /// The writes that free what a Service held.
 #[must_use]
-pub fn release(call: &Call, view: &View, old: &Value) -> Vec<Write> {
+pub fn release(call: &ResourceRequest, view: &View, old: &Value) -> Vec<Write> {
     if !is(call) {
         return Vec::new();
     }
-    held(old)
+    allocated_keys(old)
         .into_iter()
         .filter(|(key, _)| view.get_key(key).is_some())
         .map(|(key, field)| free(key, field).write)
         .collect()
 }
 
-fn free(key: Key, field: String) -> Claim {
+fn free(key: Key, field: String) -> Allocation {
     let value = key.name.to_string();
-    Claim { write: Write { key, condition: Condition::Exists, change: Change::Delete }, drawn: false, field, value }
+    Allocation {
+        write: Write { key, condition: Condition::Exists, change: Change::Delete },
+        drawn: false,
+        field,
+        value,
+    }
 }
 
 /// The keys a Service claims, and the field each stands in.
-fn held(service: &Value) -> BTreeMap<Key, String> {
+fn allocated_keys(service: &Value) -> BTreeMap<Key, String> {
     let spec = &service["spec"];
     let mut held = BTreeMap::new();
     if let Some(address) = spec["clusterIP"].as_str().filter(|address| address.parse::<Ipv4Addr>().is_ok()) {
@@ -160,7 +170,7 @@ fn with_node_ports(spec: &Value) -> bool {
 }
 
 /// An update that leaves out what was allocated keeps it (`patchAllocatedValues` in Kubernetes).
-fn take_over(old: &Value, new: &mut Value) {
+fn keep_allocated(old: &Value, new: &mut Value) {
     if kind_of(new) != "ExternalName"
         && kind_of(old) != "ExternalName"
         && new["clusterIP"].as_str().unwrap_or_default().is_empty()
@@ -195,8 +205,8 @@ fn take_over(old: &Value, new: &mut Value) {
     }
 }
 
-fn address(call: &Call, view: &View, service: &mut Value, drawn: &mut Vec<Key>) -> Result<(), Status> {
-    let name = draft::text(service, "name").to_owned();
+fn address(call: &ResourceRequest, view: &View, service: &mut Value, drawn: &mut Vec<Key>) -> Result<(), Status> {
+    let name = metadata::text(service, "name").to_owned();
     let own = match (call.target.namespace.as_str(), name.as_str()) {
         ("default", "kubernetes") => Some(KUBERNETES),
         ("kube-system", "kube-dns") => Some(CLUSTER_DNS),
@@ -239,7 +249,7 @@ fn address(call: &Call, view: &View, service: &mut Value, drawn: &mut Vec<Key>) 
                 };
                 let message = format!("Invalid value: [{text:?}]: failed to allocate IP {text}: {why}");
                 let cause = Cause { reason: "FieldValueInvalid", message, field: ADDRESS_FIELD.into() };
-                return Err(draft::invalid(&call.kind, &name, vec![cause]));
+                return Err(metadata::invalid(&call.kind, &name, vec![cause]));
             }
         },
     };
@@ -254,10 +264,11 @@ fn address(call: &Call, view: &View, service: &mut Value, drawn: &mut Vec<Key>) 
 }
 
 /// Node ports that somebody names come from the range that is theirs; one that the Service already has stays.
-fn in_range(call: &Call, old: Option<&Value>, new: &Value) -> Result<(), Status> {
-    let had = old.map(held).unwrap_or_default();
+fn in_range(call: &ResourceRequest, old: Option<&Value>, new: &Value) -> Result<(), Status> {
+    let had = old.map(allocated_keys).unwrap_or_default();
     let mut causes = Vec::new();
-    for (key, field) in held(new).iter().filter(|(key, _)| &*key.resource == PORTS && !had.contains_key(key)) {
+    for (key, field) in allocated_keys(new).iter().filter(|(key, _)| &*key.resource == PORTS && !had.contains_key(key))
+    {
         let port = key.name.split('-').next().unwrap_or_default();
         if !port.parse().is_ok_and(|port| NODE_PORTS.contains(&port)) {
             let (first, last) = (NODE_PORTS.start, NODE_PORTS.end - 1);
@@ -267,13 +278,13 @@ fn in_range(call: &Call, old: Option<&Value>, new: &Value) -> Result<(), Status>
             causes.push(Cause { reason: "FieldValueInvalid", message, field: field.clone() });
         }
     }
-    if causes.is_empty() { Ok(()) } else { Err(draft::invalid(&call.kind, draft::text(new, "name"), causes)) }
+    if causes.is_empty() { Ok(()) } else { Err(metadata::invalid(&call.kind, metadata::text(new, "name"), causes)) }
 }
 
 fn draw_address(view: &View) -> Result<String, Status> {
     let span = NETWORK_SIZE - BAND - 1;
     let drawn = u32::try_from(rt::random() % u64::from(span)).unwrap_or_default();
-    let start = if planted(Bug::ClaimsNothing) { 0 } else { drawn };
+    let start = if injected(Bug::ClaimsNothing) { 0 } else { drawn };
     // A few draws, then a walk: a full network is found out, and says so.
     let candidates = (0..span)
         .map(|step| BAND + (start + step) % span)
@@ -312,8 +323,8 @@ fn ports(view: &View, spec: &mut Value, drawn: &mut Vec<Key>) -> Result<(), Stat
 }
 
 /// The object that holds a claim.
-fn claimant(call: &Call, key: &Key, service: &Value) -> Result<api::object::Body, Status> {
-    let name = draft::text(service, "name");
+fn claimant(call: &ResourceRequest, key: &Key, service: &Value) -> Result<api::object::Body, Status> {
+    let name = metadata::text(service, "name");
     let parent = json!({"group": "", "resource": "services", "namespace": call.target.namespace, "name": name});
     let value = if &*key.resource == ADDRESSES {
         let labels = json!({"ipaddress.kubernetes.io/ip-family": "IPv4", "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"});

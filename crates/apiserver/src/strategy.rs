@@ -1,10 +1,10 @@
 //! What a kind's own rules make of an object on its way into the log, after the mutating plug-ins of admission and before validation:
 //! Kubernetes' `PrepareForCreate` and `PrepareForUpdate`. It asks nobody but the view.
-use crate::call::Call;
-use crate::draft;
-use crate::join_token;
-use crate::past;
+use crate::admission::join_token;
+use crate::authorization::history;
+use crate::request::resource::ResourceRequest;
 use crate::rules;
+use crate::write::metadata;
 use api::status::Status;
 use serde_json::{Value, json};
 use store::view::View;
@@ -13,17 +13,17 @@ use store::view::View;
 ///
 /// # Errors
 /// What the kind's rules refuse.
-pub fn new_object(call: &Call, view: &View, value: &mut Value) -> Result<(), Status> {
+pub fn new_object(call: &ResourceRequest, view: &View, value: &mut Value) -> Result<(), Status> {
     if call.kind.custom() {
-        return crate::definition::open(view, &call.kind);
+        return crate::definition::check_not_terminating(view, &call.kind);
     }
     match (&*call.kind.group, &*call.kind.kind) {
         ("", "Namespace") => namespace(value),
-        ("", "Pod") => value["status"] = api::pod::unseen(&value["spec"]),
+        ("", "Pod") => value["status"] = api::kinds::core::pod::qos::initial_status(&value["spec"]),
         ("", "Secret") => {
-            past::whole(call, value)?;
+            history::whole(call, value)?;
             join_token::unchanged(call, &Value::Null, value)?;
-            crate::legacy::fill(view, &call.room.parts.trust, value);
+            crate::authentication::token_secret::fill(view, &call.room.parts.trust, value);
         }
         ("", "PersistentVolumeClaim" | "PersistentVolume") => value["status"] = json!({"phase": "Pending"}),
         ("apiextensions.k8s.io", "CustomResourceDefinition") => crate::definition::establish(view, None, value),
@@ -34,7 +34,7 @@ pub fn new_object(call: &Call, view: &View, value: &mut Value) -> Result<(), Sta
 
 /// # Errors
 /// 422 with every complaint.
-pub fn validate_new(call: &Call, value: &Value) -> Result<(), Status> {
+pub fn validate_new(call: &ResourceRequest, value: &Value) -> Result<(), Status> {
     rules::validate_new(&call.kind, value)
 }
 
@@ -54,7 +54,7 @@ fn namespace(value: &mut Value) {
 ///
 /// # Errors
 /// What the kind's rules refuse.
-pub fn changed_object(call: &Call, view: &View, old: &Value, new: &mut Value) -> Result<(), Status> {
+pub fn changed_object(call: &ResourceRequest, view: &View, old: &Value, new: &mut Value) -> Result<(), Status> {
     match (&*call.kind.group, &*call.kind.kind) {
         ("", "Namespace") => {
             // Only `/finalize` changes what holds a namespace.
@@ -62,7 +62,7 @@ pub fn changed_object(call: &Call, view: &View, old: &Value, new: &mut Value) ->
                 Some(spec) => new["spec"] = spec.clone(),
                 None => drop(new.as_object_mut().map(|new| new.remove("spec"))),
             }
-            let name = draft::text(new, "name").to_owned();
+            let name = metadata::text(new, "name").to_owned();
             if let Some(labels) = new["metadata"].as_object_mut() {
                 let labels = labels.entry("labels").or_insert_with(|| json!({}));
                 if let Some(labels) = labels.as_object_mut() {
@@ -76,9 +76,9 @@ pub fn changed_object(call: &Call, view: &View, old: &Value, new: &mut Value) ->
             Ok(())
         }
         ("", "Secret") => {
-            past::whole(call, new)?;
+            history::whole(call, new)?;
             join_token::unchanged(call, old, new)?;
-            crate::legacy::fill(view, &call.room.parts.trust, new);
+            crate::authentication::token_secret::fill(view, &call.room.parts.trust, new);
             Ok(())
         }
         _ => Ok(()),

@@ -1,31 +1,32 @@
 //! What leaves HTTP's request and answer behind: logs, exec, attach, port-forward, proxy. The way to the pod's node is the port
 //! `nodes`; nothing of it touches the log.
-mod carry;
-mod channels;
-mod coding;
 mod exec;
-mod forward;
-mod frames;
-mod kubelet;
+mod exec_spdy;
+mod exec_websocket;
 mod links;
 mod log;
-mod pod;
-mod ports;
+mod node_frames;
+mod node_proxy;
+pub mod nodes;
+mod pod_connection;
+mod pod_target;
+mod port_forward_spdy;
+mod port_forward_websocket;
 mod proxy;
-mod remote;
 mod spdy;
+mod spdy_transport;
 mod tls;
-mod wire;
+mod websocket_message;
 
-use crate::call::Call;
-use crate::request::Response;
-use crate::route::Target;
-use crate::websocket::Handshake;
+use crate::http::request::Response;
+use crate::http::websocket::Handshake;
+use crate::request::info::RequestInfo;
+use crate::request::resource::ResourceRequest;
 use api::status::Status;
 
 /// Whether the target is one of these.
 #[must_use]
-pub fn is(target: &Target) -> bool {
+pub fn is(target: &RequestInfo) -> bool {
     target.group.is_empty()
         && matches!(
             (target.resource.as_str(), target.subresource.as_str()),
@@ -35,7 +36,7 @@ pub fn is(target: &Target) -> bool {
 
 /// # Errors
 /// 404, 400 for a pod or container that has nothing to stream, 501 for what is not offered, and what the node refuses with.
-pub async fn stream(call: Call) -> Result<Response, Status> {
+pub async fn stream(call: ResourceRequest) -> Result<Response, Status> {
     if call.past.is_some() {
         return Err(Status::new(405, "MethodNotAllowed", "a past pod has no streams"));
     }
@@ -44,12 +45,12 @@ pub async fn stream(call: Call) -> Result<Response, Status> {
         "exec" | "attach" => {
             let asked = exec::asked(&call).await?;
             match Handshake::of(&call.request) {
-                Some(handshake) => channels::channels(&call, asked, &handshake).await,
-                None => remote::remote(&call, asked).await,
+                Some(handshake) => exec_websocket::channels(&call, asked, &handshake).await,
+                None => exec_spdy::remote(&call, asked).await,
             }
         }
-        "portforward" if ports::is(&call) => ports::forward(call).await,
-        "portforward" => forward::forward(call).await,
+        "portforward" if port_forward_websocket::is(&call) => port_forward_websocket::forward(call).await,
+        "portforward" => port_forward_spdy::forward(call).await,
         _ => proxy::proxy(call).await,
     }
 }

@@ -1,11 +1,11 @@
 //! How often a DaemonSet's template was changed. Inside Kubernetes that is a field of the kind, which only its strategy writes; apps/v1
 //! shows it as an annotation. So here no update changes the annotation but by changing the template.
-use crate::call::Call;
+use crate::request::resource::ResourceRequest;
 use serde_json::{Value, json};
 
 const ANNOTATION: &str = "deprecated.daemonset.template.generation";
 
-fn meant(call: &Call) -> bool {
+fn meant(call: &ResourceRequest) -> bool {
     (&*call.kind.group, &*call.kind.kind) == ("apps", "DaemonSet")
 }
 
@@ -25,21 +25,21 @@ fn write(value: &mut Value, generation: i64) {
 }
 
 /// A new set begins at one, or where its author says.
-pub fn begin(call: &Call, value: &mut Value) {
+pub fn begin(call: &ResourceRequest, value: &mut Value) {
     if meant(call) {
         write(value, read(value).max(1));
     }
 }
 
 /// Whatever a writer says of it, it stays.
-pub fn keep(call: &Call, old: &Value, new: &mut Value) {
+pub fn keep(call: &ResourceRequest, old: &Value, new: &mut Value) {
     if meant(call) {
         write(new, read(old).max(1));
     }
 }
 
 /// Counts a changed template.
-pub fn count(call: &Call, old: &Value, new: &mut Value) {
+pub fn count(call: &ResourceRequest, old: &Value, new: &mut Value) {
     if meant(call) && old.pointer("/spec/template") != new.pointer("/spec/template") {
         write(new, read(old).max(1).saturating_add(1));
     }

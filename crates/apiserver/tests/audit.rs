@@ -5,8 +5,8 @@ use crate::serve::{ask, ask_as};
 use api::audit::Policy;
 use apiserver::audit::sink::{Audit, Sink};
 use apiserver::identity::User;
-use apiserver::room::Parts;
 use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -50,8 +50,8 @@ async fn server(policy: &str) -> (ApiServer, Arc<Kept>) {
     let kept = Arc::new(Kept::default());
     let policy = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: {policy}");
     let audit = Audit { policy: Arc::new(Policy::parse(policy.as_bytes()).expect("a policy")), sink: kept.clone() };
-    let server = ApiServer::new(Parts { audit: Some(audit), ..Parts::new(consensus::Member::alone()) });
-    apiserver::founding::found(&server, 6443).await.expect("a cluster is founded");
+    let server = ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::alone()) });
+    apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
     kept.told();
     (server, kept)
 }
@@ -160,7 +160,7 @@ async fn a_full_sink_holds_back_what_is_remembered() {
     let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, verbs: [create]}]";
     let policy = Arc::new(Policy::parse(policy.as_bytes()).expect("a policy"));
     let audit = Audit { policy, sink: full.clone() };
-    let server = ApiServer::new(Parts { audit: Some(audit), ..Parts::new(consensus::Member::alone()) });
+    let server = ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::alone()) });
     assert_eq!(ask(&server, "GET", "/version", &[], "").await.code, 200);
     let mut held = Box::pin(ask(&server, "POST", "/api/v1/namespaces", &[], r#"{"metadata": {"name": "a"}}"#));
     assert!(futures::FutureExt::now_or_never(&mut held).is_none());

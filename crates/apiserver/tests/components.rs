@@ -2,8 +2,8 @@
 //! them, and each request is answered as they expect. `components/requests.txt` is the table.
 
 use crate::serve;
+use apiserver::http::request::Request;
 use apiserver::identity::User;
-use apiserver::request::Request;
 use apiserver::server::ApiServer;
 use hyper::{HeaderMap, Method};
 
@@ -25,7 +25,7 @@ async fn with_uids(server: &ApiServer, body: &str) -> String {
 #[tokio::test]
 async fn kubernetes_own_programs_get_what_they_ask() {
     let server = serve::alone().await;
-    apiserver::founding::publish_authority(&server, "the authority").await.expect("published");
+    apiserver::bootstrap::publish_authority(&server, "the authority").await.expect("published");
     let (mut user, mut wrong, mut asked) = (None, Vec::new(), 0);
     for line in
         include_str!("components/requests.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
@@ -69,7 +69,7 @@ async fn kubernetes_own_programs_get_what_they_ask() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-async fn said(response: apiserver::request::Response) -> String {
+async fn said(response: apiserver::http::request::Response) -> String {
     let (code, _, body) = serve::whole(response).await;
     format!("{code} {}", String::from_utf8_lossy(&body))
 }

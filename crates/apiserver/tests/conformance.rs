@@ -73,7 +73,7 @@ async fn approving_and_status_bring_metadata_along() {
     let server = alone().await;
     let key = rcgen::KeyPair::generate().expect("a key");
     let pem = rcgen::CertificateParams::default().serialize_request(&key).expect("a request").pem().expect("PEM");
-    let body = json!({"metadata": {"name": "r"}, "spec": {"request": api::base64::encode(pem.as_bytes()),
+    let body = json!({"metadata": {"name": "r"}, "spec": {"request": api::format::base64::encode(pem.as_bytes()),
         "signerName": "example.com/any", "usages": ["client auth"]}});
     made(&server, REQUESTS, body).await;
     // What is decided is true: nothing else is a decision.

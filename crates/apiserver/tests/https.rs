@@ -2,7 +2,7 @@
 
 use crate::serve;
 use crate::serve::clock::with_clock;
-use apiserver::nodes::What;
+use apiserver::streams::nodes::What;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
 use rustls_pki_types::pem::PemObject as _;

@@ -1,11 +1,11 @@
 //! Tokens that others know: an issuer of OpenID Connect and a webhook, each over HTTPS in this process.
 
 use crate::serve::ask_as;
-use apiserver::authentication::chain::Trust;
 use apiserver::authentication::config;
 use apiserver::authentication::signer::Signer;
-use apiserver::room::Parts;
+use apiserver::authentication::union::AuthenticationConfig;
 use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
@@ -65,10 +65,10 @@ async fn serve(answer: impl Fn(&str) -> Answer) -> (String, String) {
     (url, authority)
 }
 
-async fn server(trust: Trust) -> ApiServer {
+async fn server(trust: AuthenticationConfig) -> ApiServer {
     let member = consensus::Member::alone();
-    let server = ApiServer::new(Parts { trust, ..Parts::new(member) });
-    apiserver::founding::found(&server, 6443).await.expect("founded");
+    let server = ApiServer::new(ServerConfig { trust, ..ServerConfig::new(member) });
+    apiserver::bootstrap::bootstrap(&server, 6443).await.expect("founded");
     server
 }
 
@@ -107,7 +107,11 @@ async fn an_issuer_says_who_asks() {
          claimValidationRules: [{{claim: hd, requiredValue: example.org}}]\n",
         indented(&authority)
     );
-    let server = server(Trust { others: config::issuers(&text, b"").expect("read"), ..Trust::default() }).await;
+    let server = server(AuthenticationConfig {
+        others: config::issuers(&text, b"").expect("read"),
+        ..AuthenticationConfig::default()
+    })
+    .await;
     let now = rt::wall() / 1_000;
     let good = json!({"iss": url, "aud": "app", "sub": "jane", "groups": ["dev", "ops"], "hd": "example.org", "exp": now + 60});
     let want = json!({"username": "oidc:jane", "groups": ["dev", "ops", "system:authenticated"]});
@@ -158,7 +162,7 @@ async fn a_webhook_says_who_asks() {
     );
     let read = |path: &str| if path == "/ca.pem" { Ok(authority.clone()) } else { Err(format!("no {path}")) };
     let hook = config::webhook(&file, b"", &read).expect("read");
-    let server = server(Trust { others: vec![hook], ..Trust::default() }).await;
+    let server = server(AuthenticationConfig { others: vec![hook], ..AuthenticationConfig::default() }).await;
     let want = json!({"username": "hook", "uid": "7", "groups": ["g", "system:authenticated"], "extra": {"k": ["v"]}});
     for _ in 0..3 {
         assert_eq!(who(&server, "good").await, Ok(want.clone()));

@@ -240,7 +240,7 @@ async fn code_of(server: &apiserver::server::ApiServer, path: &str, headers: &[(
     let headers = headers.iter().map(|(name, value)| {
         (hyper::header::HeaderName::from_static(name), hyper::header::HeaderValue::from_static(value))
     });
-    let request = apiserver::request::Request {
+    let request = apiserver::http::request::Request {
         method: hyper::Method::GET,
         uri: path.parse().expect("a path"),
         headers: headers.collect(),

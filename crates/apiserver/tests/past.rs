@@ -3,8 +3,8 @@
 use crate::serve;
 use crate::serve::clock::with_clock;
 use crate::serve::{Reply, alone, ask, ask_as};
+use apiserver::http::request::{Content, Pieces, Request};
 use apiserver::identity::User;
-use apiserver::request::{Content, Pieces, Request};
 use apiserver::server::ApiServer;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};

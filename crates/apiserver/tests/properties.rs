@@ -2,8 +2,8 @@
 //! past is read as it was. Objects come and go with random labels, and are asked for by selectors that they enter and leave.
 
 use crate::serve::{alone, ask};
+use apiserver::http::request::{Content, Request};
 use apiserver::identity::User;
-use apiserver::request::{Content, Request};
 use apiserver::server::ApiServer;
 use futures::{FutureExt as _, StreamExt as _};
 use proptest::prelude::*;

@@ -2,8 +2,8 @@
 
 use crate::serve::{alone, ask, whole, with_pod};
 use api::codec::protobuf::parse;
+use apiserver::http::request::Request;
 use apiserver::identity::User;
-use apiserver::request::Request;
 use apiserver::server::ApiServer;
 use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};

@@ -2,10 +2,10 @@
 //! servers.
 
 use crate::serve::{Reply, ask};
-use apiserver::nodes::{Nodes, PodStream, What};
-use apiserver::request::Duplex;
-use apiserver::room::Parts;
+use apiserver::http::request::Duplex;
 use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
+use apiserver::streams::nodes::{Nodes, PodStream, What};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};
@@ -97,8 +97,9 @@ async fn answer(
 const NAMESPACE: &str = "/api/v1/namespaces/default";
 
 async fn server() -> ApiServer {
-    let api = ApiServer::new(Parts { nodes: Some(Arc::new(Web)), ..Parts::new(consensus::Member::alone()) });
-    apiserver::founding::found(&api, 6443).await.expect("a cluster is founded");
+    let api =
+        ApiServer::new(ServerConfig { nodes: Some(Arc::new(Web)), ..ServerConfig::new(consensus::Member::alone()) });
+    apiserver::bootstrap::bootstrap(&api, 6443).await.expect("a cluster is founded");
     let pod = json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n1", "containers": [
         {"name": "c", "image": "i", "ports": [{"containerPort": 8080}]}]}});
     made(ask(&api, "POST", &format!("{NAMESPACE}/pods"), &[], pod.to_string()).await);
@@ -253,7 +254,7 @@ async fn ports_are_carried_over_channels() {
             .header("Sec-WebSocket-Protocol", "v4.channel.k8s.io");
         let (head, ()) = request.body(()).expect("a request").into_parts();
         let user = Some(apiserver::identity::User::new("admin", &["system:masters"]));
-        apiserver::request::Request {
+        apiserver::http::request::Request {
             method: head.method,
             uri: head.uri,
             headers: head.headers,
@@ -270,7 +271,7 @@ async fn ports_are_carried_over_channels() {
         (response.code.as_u16(), &response.headers["sec-websocket-protocol"]),
         (101, &"v4.channel.k8s.io".parse().expect("text"))
     );
-    let apiserver::request::Content::Upgrade(run) = response.content else { panic!("it is an upgrade") };
+    let apiserver::http::request::Content::Upgrade(run) = response.content else { panic!("it is an upgrade") };
     let (near, far) = tokio::io::duplex(64 * 1024);
     rt::spawn("server", run(Box::new(far)));
     let role = tokio_tungstenite::tungstenite::protocol::Role::Client;

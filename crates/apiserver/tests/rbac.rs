@@ -1,9 +1,9 @@
 //! Who may do what by roles and bindings, asked through the API without sockets; and the compiled form against a slow and obvious one.
 
 use crate::serve::{Reply, alone, ask, ask_as};
-use api::attempt::Attempt;
+use api::authorization::AuthorizationAttributes;
+use apiserver::authorization::rbac::authorizer::RbacAuthorizer;
 use apiserver::identity::User;
-use apiserver::rbac::policy::Policies;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -308,7 +308,7 @@ async fn a_header_that_says_who_asks_must_be_readable() {
     {
         let latin = hyper::header::HeaderValue::from_bytes(b"J\xf6rg").expect("a header value");
         let (head, ()) = hyper::Request::get("/version").header(name, latin).body(()).expect("a request").into_parts();
-        let request = apiserver::request::Request {
+        let request = apiserver::http::request::Request {
             method: head.method,
             uri: head.uri,
             headers: head.headers,
@@ -421,14 +421,14 @@ async fn a_cluster_begins_with_its_roles_and_completes_them() {
         admin(&server, "GET", "/api/v1/namespaces", Value::Null).await.json()["metadata"]["resourceVersion"].clone()
     };
     let before = revision().await;
-    apiserver::founding::access(&server).await.expect("nothing is missing");
+    apiserver::bootstrap::access(&server).await.expect("nothing is missing");
     assert_eq!(revision().await, before);
     let path = format!("{RBAC}/clusterroles/system:kube-dns");
     assert_eq!(ask(&server, "PATCH", &path, &MERGE, r#"{"rules": []}"#).await.code, 200);
     let gone = format!("{RBAC}/clusterrolebindings/system:discovery");
     assert_eq!(admin(&server, "DELETE", &gone, Value::Null).await.code, 200);
     assert_eq!(by(&server, &user("bob"), "GET", "/apis", Value::Null).await.code, 403);
-    apiserver::founding::access(&server).await.expect("what is missing is made");
+    apiserver::bootstrap::access(&server).await.expect("what is missing is made");
     assert_eq!(by(&server, &user("bob"), "GET", "/apis", Value::Null).await.code, 200);
     let role = admin(&server, "GET", &path, Value::Null).await.json();
     assert_eq!(role["rules"].as_array().map(Vec::len), Some(4), "{role}");
@@ -436,7 +436,7 @@ async fn a_cluster_begins_with_its_roles_and_completes_them() {
 
 #[tokio::test]
 async fn without_any_roles_the_masters_may_do_everything() {
-    let parts = apiserver::room::Parts::new(consensus::Member::alone());
+    let parts = apiserver::state::ServerConfig::new(consensus::Member::alone());
     let server = ApiServer::new(parts);
     assert_eq!(admin(&server, "POST", "/api/v1/namespaces", json!({"metadata": {"name": "x"}})).await.code, 201);
     assert_eq!(admin(&server, "GET", "/apis", Value::Null).await.code, 200);
@@ -447,9 +447,9 @@ async fn without_any_roles_the_masters_may_do_everything() {
 mod compiled {
     //! The compiled policy answers as one that reads every object anew, whatever was changed in between.
     use super::*;
-    use api::access::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
     use api::command::{Change, Command, CommandId, Condition, Write};
-    use api::key::Key;
+    use api::object::key::Key;
+    use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
     use api::revision::Revision;
     use proptest::prelude::*;
     use store::view::View;
@@ -538,7 +538,7 @@ mod compiled {
     }
 
     /// Every binding, every subject, every rule: nothing is remembered.
-    fn slowly(view: &View, user: &User, attempt: &Attempt<'_>) -> bool {
+    fn slowly(view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> bool {
         let bound = |binding: &Value, namespace: &str| {
             binding["subjects"].as_array().into_iter().flatten().any(|subject| {
                 let name = subject["name"].as_str().unwrap_or_default();
@@ -612,7 +612,7 @@ mod compiled {
         fn it_answers_as_the_obvious_one(steps in prop::collection::vec(step(), 1..40)) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
             runtime.block_on(async {
-                let (member, policies) = (consensus::Member::alone(), Policies::default());
+                let (member, policies) = (consensus::Member::alone(), RbacAuthorizer::default());
                 let first = member.view();
                 for (at, step) in steps.into_iter().enumerate() {
                     match step {
@@ -627,8 +627,8 @@ mod compiled {
                             let (group, namespace) = place.split_once('|').expect("both");
                             let path = path.as_deref().unwrap_or_default();
                             let attempt = match path {
-                                "" => Attempt { verb: &verb, group, resource: &resource, subresource: &subresource, namespace, name: &name, ..Attempt::default() },
-                                path => Attempt { verb: &verb, path, ..Attempt::default() },
+                                "" => AuthorizationAttributes { verb: &verb, group, resource: &resource, subresource: &subresource, namespace, name: &name, ..AuthorizationAttributes::default() },
+                                path => AuthorizationAttributes { verb: &verb, path, ..AuthorizationAttributes::default() },
                             };
                             let view = member.view();
                             assert_eq!(policies.decide(&view, &user, &attempt).is_ok(), slowly(&view, &user, &attempt), "{user:?} {attempt:?}");

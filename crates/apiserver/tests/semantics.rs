@@ -462,7 +462,7 @@ async fn anonymous_sees_health_and_nothing_else() {
         ("/api/v1/pods", 401),
         ("/metrics", 401),
     ] {
-        let request = apiserver::request::Request {
+        let request = apiserver::http::request::Request {
             method: hyper::Method::GET,
             uri: path.parse().expect("a path"),
             headers: hyper::HeaderMap::new(),
@@ -513,7 +513,7 @@ async fn server_side_apply_creates_merges_conflicts_and_takes_away() {
 #[tokio::test]
 async fn a_node_touches_only_its_own_pods() {
     let (server, _) = serve::with_pod().await;
-    let request = |node: &str, method: hyper::Method, path: &str| apiserver::request::Request {
+    let request = |node: &str, method: hyper::Method, path: &str| apiserver::http::request::Request {
         method,
         uri: format!("/api/v1/namespaces/default/{path}").parse().expect("a path"),
         headers: [(hyper::header::CONTENT_TYPE, "application/merge-patch+json".parse().expect("a type"))]

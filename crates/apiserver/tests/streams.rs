@@ -3,11 +3,11 @@
 
 use crate::serve;
 use crate::serve::ask;
+use apiserver::http::request::{Content, Duplex, Request};
 use apiserver::identity::User;
-use apiserver::nodes::{Nodes, PodStream, What};
-use apiserver::request::{Content, Duplex, Request};
-use apiserver::room::Parts;
 use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
+use apiserver::streams::nodes::{Nodes, PodStream, What};
 use flate2::{Compress, Compression, FlushCompress};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
@@ -82,8 +82,9 @@ async fn play(stream: &mut DuplexStream, command: &str) {
 }
 
 async fn server() -> ApiServer {
-    let api = ApiServer::new(Parts { nodes: Some(Arc::new(Stage)), ..Parts::new(consensus::Member::alone()) });
-    apiserver::founding::found(&api, 6443).await.expect("founded");
+    let api =
+        ApiServer::new(ServerConfig { nodes: Some(Arc::new(Stage)), ..ServerConfig::new(consensus::Member::alone()) });
+    apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
     let pod =
         json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]}});
     let made = ask(&api, "POST", "/api/v1/namespaces/default/pods", &[], pod.to_string()).await;
@@ -347,7 +348,7 @@ async fn commands_run_over_each_websocket_protocol() {
         ("", false, false),
     ] {
         let message = |channel: u8, text: &str| match base64 {
-            true => Message::Text(format!("{channel}{}", api::base64::encode(text.as_bytes())).into()),
+            true => Message::Text(format!("{channel}{}", api::format::base64::encode(text.as_bytes())).into()),
             false => Message::Binary([&[channel], text.as_bytes()].concat().into()),
         };
         let success = json.then(|| message(3, r#"{"metadata":{},"status":"Success"}"#));
@@ -391,7 +392,7 @@ async fn ports_are_carried_in_each_coding() {
     let api = server().await;
     for protocol in ["", "v4.channel.k8s.io", "v4.base64.channel.k8s.io"] {
         let message = |channel: u8, bytes: &[u8]| match protocol.contains("base64") {
-            true => Message::Text(format!("{channel}{}", api::base64::encode(bytes)).into()),
+            true => Message::Text(format!("{channel}{}", api::format::base64::encode(bytes)).into()),
             false => Message::Binary([&[channel], bytes].concat().into()),
         };
         let (_, mut socket) = websocket(&api, &format!("{POD}/portforward?ports=80"), protocol, &[]).await;

@@ -159,7 +159,8 @@ async fn a_new_object_has_a_status_to_patch() {
 async fn certificates_are_decided_on_by_one_path_and_issued_by_the_other() {
     let server = alone().await;
     let all = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-    let pem = api::base64::encode(b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n");
+    let pem =
+        api::format::base64::encode(b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n");
     let asked = json!({"metadata": {"name": "c"}, "spec": {"request": pem, "usages": ["client auth"], "signerName": "a.b/c", "username": "eve"}});
     let first = made(&server, all, asked).await;
     assert_eq!(first["spec"]["username"], "admin", "who asks is who asks");

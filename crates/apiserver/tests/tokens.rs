@@ -2,10 +2,10 @@
 
 use crate::serve;
 use crate::serve::{Reply, alone, ask, ask_as};
-use apiserver::authentication::chain::Trust;
 use apiserver::authentication::claims::{Claims, Named};
-use apiserver::room::Parts;
+use apiserver::authentication::union::AuthenticationConfig;
 use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
@@ -155,10 +155,10 @@ async fn a_token_for_others_is_not_for_the_api() {
 
 #[tokio::test]
 async fn forged_and_late_tokens_are_refused() {
-    let trust = Trust::default();
+    let trust = AuthenticationConfig::default();
     let member = consensus::Member::alone();
-    let server = ApiServer::new(Parts { trust: trust.clone(), ..Parts::new(member) });
-    apiserver::founding::found(&server, 6443).await.expect("founded");
+    let server = ApiServer::new(ServerConfig { trust: trust.clone(), ..ServerConfig::new(member) });
+    apiserver::bootstrap::bootstrap(&server, 6443).await.expect("founded");
     let account = ask(&server, "GET", &format!("{ACCOUNTS}/default"), &[], "").await.json();
     let uid = account["metadata"]["uid"].as_str().expect("a uid").to_owned();
     let now = rt::wall() / 1_000;
@@ -176,7 +176,7 @@ async fn forged_and_late_tokens_are_refused() {
     assert!(who(&server, &signed(&good)).await.is_ok());
     let late = signed(&Claims { expires: Some(now - 61), ..good.clone() });
     let early = signed(&Claims { not_before: now + 120, ..good.clone() });
-    let forged = Trust::default().signer.sign(&good.to_value());
+    let forged = AuthenticationConfig::default().signer.sign(&good.to_value());
     for (token, why) in [
         (&late, "service account token has expired"),
         (&early, "service account token is not valid yet"),
@@ -287,7 +287,7 @@ async fn a_bootstrap_token_proves_its_machine() {
 #[tokio::test]
 async fn a_namespace_is_born_with_an_account_and_pods_run_as_one() {
     let server = alone().await;
-    apiserver::founding::publish_authority(&server, "PEM").await.expect("published");
+    apiserver::bootstrap::publish_authority(&server, "PEM").await.expect("published");
     made(&server, "/api/v1/namespaces", json!({"metadata": {"name": "new"}})).await;
     let pods = "/api/v1/namespaces/new/pods";
     let first =

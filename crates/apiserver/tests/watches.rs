@@ -1,8 +1,8 @@
 //! Watches beside what they say: frames that many share, the end of a kind, watchers that do not read, and the end of the server.
 
 use crate::serve::{alone, ask};
+use apiserver::http::request::{Content, Pieces, Request};
 use apiserver::identity::User;
-use apiserver::request::{Content, Pieces, Request};
 use apiserver::server::ApiServer;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};

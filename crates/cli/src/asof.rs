@@ -4,7 +4,7 @@ use crate::client::Target;
 use crate::failure::{Failure, MISREAD};
 use crate::kubeconfig;
 use crate::locate::ClusterFlags;
-use api::moment::Moment;
+use api::as_of::Moment;
 use futures::future::{Either, select};
 use hyper::Method;
 use nix::sys::signal::{Signal, kill};

@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use link::anyone::Anyone;
+use link::insecure_tls::NoServerVerification;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde_json::Value;
@@ -136,7 +136,7 @@ fn tls(config: &Kubeconfig) -> Result<rustls::ClientConfig, Failure> {
         .with_safe_default_protocol_versions()
         .map_err(|why| bad(&why))?;
     let builder = if config.insecure {
-        builder.dangerous().with_custom_certificate_verifier(Anyone::verifier())
+        builder.dangerous().with_custom_certificate_verifier(NoServerVerification::verifier())
     } else {
         let mut roots = rustls::RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(config.authority.as_deref().unwrap_or_default()) {

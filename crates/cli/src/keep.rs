@@ -1,5 +1,5 @@
 //! The flags that say how much of the past a member keeps, read and handed on. It keeps and takes away nothing itself.
-use control::config::Keep;
+use control::config::RetentionPolicy;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -23,11 +23,11 @@ pub(crate) struct Bound {
 const KEEP_BYTES_MIN: u64 = 1024 * 1024;
 
 impl KeepFlags {
-    pub(crate) fn keep(&self) -> Keep {
-        let itself = Keep::default();
+    pub(crate) fn keep(&self) -> RetentionPolicy {
+        let itself = RetentionPolicy::default();
         let age = self.keep_age.as_ref().map_or(itself.age, |bound| bound.value.map(Duration::from_secs));
         let bytes = self.keep_bytes.as_ref().map_or(itself.bytes, |bound| bound.value);
-        Keep { age, bytes, ..itself }
+        RetentionPolicy { age, bytes, ..itself }
     }
 
     /// The same flags for another process.
@@ -79,6 +79,9 @@ mod tests {
         }
         let flags = KeepFlags { keep_age: age("1h").ok(), keep_bytes: None };
         assert_eq!(flags.arguments(), ["--keep-age", "1h"]);
-        assert_eq!((flags.keep().age, flags.keep().bytes), (Some(Duration::from_secs(3_600)), Keep::default().bytes));
+        assert_eq!(
+            (flags.keep().age, flags.keep().bytes),
+            (Some(Duration::from_secs(3_600)), RetentionPolicy::default().bytes)
+        );
     }
 }

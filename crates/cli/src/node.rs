@@ -1,9 +1,9 @@
 //! `rutter node`: one worker, until it is told to stop. Its pods go on without it.
 use crate::failure::{Failure, Output};
 use crate::token::TokenFlag;
-use ::node::agent::{Agent, Choice, Config};
 use ::node::image::endpoint::Endpoint;
 use ::node::network::kernel::Means;
+use node::agent::{Agent, Config, RuntimeChoice};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ pub(crate) struct Node {
     token: TokenFlag,
     /// oci (needs root), process, or cri=SOCKET; by itself oci as root, else process.
     #[arg(long)]
-    runtime: Option<Choice>,
+    runtime: Option<RuntimeChoice>,
     /// How packets get to the pods of other machines: vxlan (a tunnel, UDP port 8472), direct (the network between the machines lets
     /// addresses of pods pass), or none (a cloud provider leads them).
     #[arg(long, default_value_t)]
@@ -44,7 +44,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         dir: flags.dir.clone(),
         join: flags.join.clone(),
         token: flags.token.read(&flags.dir)?,
-        runtime: flags.runtime.clone().unwrap_or(Choice::ByItself),
+        runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::ByItself),
         pod_routes: flags.pod_routes,
         registries: flags.registries.clone(),
         binary,

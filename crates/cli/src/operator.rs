@@ -2,7 +2,7 @@
 use crate::client::Target;
 use crate::failure::{Failure, Output};
 use crate::kubeconfig;
-use control::words::ClusterStatus;
+use control::member_protocol::ClusterStatus;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::io::Write as _;

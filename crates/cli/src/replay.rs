@@ -5,13 +5,13 @@ use crate::operator;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use store::bases::Base;
+use store::base_snapshot::BaseSnapshot;
 use store::disk::DiskError;
 use store::disk::real::RealDisk;
 use store::history::History;
 use store::log::Log;
+use store::log_replay::{HistoryError, LogReplay};
 use store::replay::Lines;
-use store::walk::{HistoryError, Walk};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Replay {
@@ -100,7 +100,7 @@ fn bad(shown: &str, why: &HistoryError) -> Failure {
 }
 
 /// The oldest state from which the log can be folded.
-fn beginning(log: &Log, shown: &str) -> Result<Base, Failure> {
+fn beginning(log: &Log, shown: &str) -> Result<BaseSnapshot, Failure> {
     History::open(log.reader().clone()).and_then(|history| history.beginning()).map_err(|why| bad(shown, &why))
 }
 
@@ -161,13 +161,13 @@ pub(crate) fn replay(flags: &Replay, each: &mut dyn FnMut(&Value)) -> Result<Val
 /// The entries that are kept and known to be committed, from the one that made revision `from` on, up to the one that made `to`.
 fn tell_entries(
     log: &Log,
-    begun: &Base,
+    begun: &BaseSnapshot,
     from: Option<u64>,
     to: Option<u64>,
     each: &mut dyn FnMut(&Value),
 ) -> Result<(), HistoryError> {
     let committed = log.committed().map_or(0, |position| position.index);
-    for line in Lines::new(Walk::new(log.reader().clone(), begun.state.clone(), u64::MAX)) {
+    for line in Lines::new(LogReplay::new(log.reader().clone(), begun.state.clone(), u64::MAX)) {
         let line = line?;
         if line.index > committed || line.revisions.is_some_and(|(first, _)| to.is_some_and(|to| first.0 > to)) {
             break;

@@ -3,7 +3,7 @@
 use crate::failure::{Failure, Output};
 use crate::operator;
 use crate::replay;
-use simulation::whole::{self, Backup, Scenario, Sheet, Size, Told};
+use simulation::whole::{self, Backup, Scenario, ScenarioFile, Size, Told};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
@@ -68,15 +68,15 @@ fn quoted(word: &Path) -> String {
 
 /// Milliseconds, at least a second.
 fn span(text: &str) -> Result<u64, String> {
-    let millis = whole::words::millis(text)?;
+    let millis = simulation::scenario::units::millis(text)?;
     if millis < 1_000 { Err("at least 1s".into()) } else { Ok(millis) }
 }
 
 impl Simulate {
     /// What the scenario file and the flags over it fix.
-    fn sheet(&self) -> Result<Sheet, Failure> {
+    fn sheet(&self) -> Result<ScenarioFile, Failure> {
         let mut sheet = match &self.scenario {
-            None => Sheet::default(),
+            None => ScenarioFile::default(),
             Some(path) => {
                 let text = std::fs::read_to_string(path).map_err(|why| {
                     Failure::new(
@@ -85,7 +85,7 @@ impl Simulate {
                     )
                 })?;
                 let wrong = |why| Failure::new(format!("{}: {why}", path.display()), "mend that line");
-                Sheet::read(&text).map_err(wrong)?
+                ScenarioFile::read(&text).map_err(wrong)?
             }
         };
         let Size { members, nodes, span } = sheet.size;
@@ -183,7 +183,7 @@ fn print(scenario: &Scenario, output: Output) -> Result<(), Failure> {
 }
 
 /// The whole cluster; a line a run.
-fn all(flags: &Simulate, sheet: Sheet, threads: usize, output: Output) -> Result<(), Failure> {
+fn all(flags: &Simulate, sheet: ScenarioFile, threads: usize, output: Output) -> Result<(), Failure> {
     let options = whole::Options {
         seeds: flags.runs,
         from_seed: flags.seed,
@@ -195,7 +195,7 @@ fn all(flags: &Simulate, sheet: Sheet, threads: usize, output: Output) -> Result
         sheet,
         command: flags.command(),
     };
-    let report = whole::run(&options, &|told| tell(flags, output, told));
+    let report = simulation::whole::run(&options, &|told| tell(flags, output, told));
     operator::print(output, &report.json(), |_| format!("{report}\n"));
     if let Some(left) = &report.left {
         leave(flags, left)?;

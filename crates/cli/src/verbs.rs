@@ -2,7 +2,7 @@
 use crate::failure::{Failure, Output};
 use crate::locate::ClusterFlags;
 use crate::{operator, up};
-use control::words::ClusterStatus;
+use control::member_protocol::ClusterStatus;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::path::Path;

@@ -129,7 +129,8 @@ fn thinkers_have_nothing_that_touches() {
         }
         for path in sources(&root().join("crates").join(name).join("src")) {
             // An exam is a test suite: its implementations are tried as the world tries them.
-            let lawful = name == "store" && (path.ends_with("disk/real.rs") || path.ends_with("disk/exam.rs"))
+            let lawful = name == "store"
+                && (path.ends_with("disk/real.rs") || path.ends_with("disk/contract_tests.rs"))
                 || path.ends_with("tests.rs")
                 || path.components().any(|c| c.as_os_str() == "checkpoint");
             for banned in ["std::fs", "std::net", "std::process", "std::env", "std::thread"] {

@@ -14,9 +14,9 @@ use crate::hosts::{truth, work};
 use crate::kubeconfig;
 use nix::sys::signal::Signal;
 use serde_json::Value;
-use simulation::whole::evidence::Whole;
-use simulation::whole::outside;
-use simulation::whole::workload::COUNTER;
+use simulation::evidence::Evidence;
+use simulation::external_run;
+use simulation::workloads::COUNTER;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -112,8 +112,8 @@ fn real_hosts_keep_what_simulated_ones_promise() {
 }
 
 /// The invariants, and that there was something to judge.
-fn judge(mut whole: Whole, processes: &Processes<'_>, record: &Record) {
-    let violations = outside::judge(&mut whole);
+fn judge(mut whole: Evidence, processes: &Processes<'_>, record: &Record) {
+    let violations = external_run::judge(&mut whole);
     let told =
         |method: &str, code: u16| whole.spoken.iter().filter(|one| one.method == method && one.code == code).count();
     let unknown = record.unknown.load(Ordering::SeqCst);
@@ -157,11 +157,11 @@ fn judge(mut whole: Whole, processes: &Processes<'_>, record: &Record) {
 }
 
 /// The same evidence with one answer that is not true: a judge that let that pass would be none.
-fn fails_where_one_answer_differs(whole: Whole) {
-    let broken = |what: &str, change: &dyn Fn(&mut Whole)| {
+fn fails_where_one_answer_differs(whole: Evidence) {
+    let broken = |what: &str, change: &dyn Fn(&mut Evidence)| {
         let mut false_one = whole.clone();
         change(&mut false_one);
-        let found = outside::judge(&mut false_one);
+        let found = external_run::judge(&mut false_one);
         assert!(found.iter().any(|violation| violation.invariant == what), "{what}: {found:?}");
     };
     broken("answered", &|whole| {

@@ -1,15 +1,17 @@
 //! The handle that the rooms above hold: submit a command, read a view, watch what happens.
-use crate::alone::Alone;
-use crate::change::{ChangeError, Standing};
-use crate::frame::Change;
-use crate::lines::LogLine;
-use crate::past::{Watch, lines, oldest, view_at, view_at_time};
-use crate::quorum::{Options, Quorum, Role, StartError, Status};
-use crate::read::Unavailable;
-use crate::room::{Health, Leadership, Room};
-use crate::runtime::WatchReceiver;
+pub(crate) mod standalone;
+
+use crate::history::entries::LogLine;
+use crate::history::{Watch, lines, oldest, view_at, view_at_time};
+use crate::member::standalone::StandaloneMember;
+use crate::membership::{ChangeError, MembershipEntry};
+use crate::raft::runtime::WatchReceiver;
+use crate::raft::types::MemberInfo;
+use crate::raft::{Options, RaftNode, Role, StartError, Status};
+use crate::read_index::Unavailable;
+use crate::rpc::codec::Change;
+use crate::state::{Health, Leadership, MemberState};
 use crate::submit::SubmitError;
-use crate::types::MemberInfo;
 use api::command::{Command, Outcome};
 use api::revision::{Millis, Revision};
 use bytes::Bytes;
@@ -18,27 +20,27 @@ use openraft_rt::WatchReceiver as _;
 use std::sync::Arc;
 use store::replay::Line;
 use store::view::{StateHash, View};
-use store::watch::{Behind, Interest};
+use store::watch::{RevisionTooOld, WatchFilter};
 
 /// One member of the quorum. Cloning it clones the handle.
 #[derive(Clone)]
 pub struct Member {
-    room: Arc<Room>,
+    room: Arc<MemberState>,
     kind: Kind,
 }
 
 #[derive(Clone)]
 enum Kind {
-    Alone(Arc<Alone>),
-    Quorum(Arc<Quorum>),
+    Alone(Arc<StandaloneMember>),
+    Quorum(Arc<RaftNode>),
 }
 
 impl Member {
     /// One member without others, its log in memory: the rooms above are tested on it. Submitting is done before it returns.
     #[must_use]
     pub fn alone() -> Self {
-        let alone = Alone::default();
-        let room = Arc::new(Room::alone(alone.history()));
+        let alone = StandaloneMember::default();
+        let room = Arc::new(MemberState::alone(alone.history()));
         Self { room, kind: Kind::Alone(Arc::new(alone)) }
     }
 
@@ -48,12 +50,12 @@ impl Member {
     /// If its log cannot be opened.
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
-            let quorum = Quorum::start(options).await?;
+            let quorum = RaftNode::start(options).await?;
             Ok(Self { room: quorum.room.clone(), kind: Kind::Quorum(Arc::new(quorum)) })
         })
     }
 
-    fn quorum(&self) -> Result<&Arc<Quorum>, ChangeError> {
+    fn quorum(&self) -> Result<&Arc<RaftNode>, ChangeError> {
         match &self.kind {
             Kind::Quorum(quorum) => Ok(quorum),
             Kind::Alone(_) => Err(ChangeError::Refused("this member stands alone, without a log".into())),
@@ -103,7 +105,7 @@ impl Member {
 
     /// The members as this one knows them, by id.
     #[must_use]
-    pub fn members(&self) -> Vec<Standing> {
+    pub fn members(&self) -> Vec<MembershipEntry> {
         self.quorum().map_or_else(|_| Vec::new(), |quorum| quorum.members())
     }
 
@@ -204,7 +206,7 @@ impl Member {
     ///
     /// # Errors
     /// `Behind` if `from` lies outside retention.
-    pub fn watch(&self, interest: Interest, from: Revision) -> Result<Watch, Behind> {
+    pub fn watch(&self, interest: WatchFilter, from: Revision) -> Result<Watch, RevisionTooOld> {
         Watch::new(self.room.clone(), interest, from)
     }
 

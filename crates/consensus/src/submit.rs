@@ -1,14 +1,16 @@
 //! Commands on their way into the log: taken in at any member, batched, stamped by the leader or forwarded to it, tried
 //! again with the same id while the outcome is in doubt. It never says that nothing happened when something may have.
-use crate::frame::{Answer, Request};
+pub(crate) mod pending;
+
 use crate::limits::{
     BATCH_BYTES_LARGE, BATCH_BYTES_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX, LARGE_BATCHES_IN_FLIGHT_MAX,
     QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_PATIENCE,
 };
-use crate::machine::Raft;
-use crate::peers::Peers;
-use crate::room::{Leadership, Room};
-use crate::types::{Record, Term, Types};
+use crate::raft::network::Peers;
+use crate::raft::state_machine::Raft;
+use crate::raft::types::{Record, Term, Types};
+use crate::rpc::codec::{Answer, Request};
+use crate::state::{Leadership, MemberState};
 use api::command::{Change, Command, Entry, Outcome};
 use api::limits::{COMMAND_WRITES_MAX, ENTRY_COMMANDS_MAX};
 use api::record;
@@ -49,7 +51,7 @@ impl std::error::Error for SubmitError {}
 
 /// What became of one attempt to get commands into the log.
 #[derive(Clone, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum ProposalResult {
     /// They are applied on the leader, in or before the entry at `index`.
     Applied {
         index: u64,
@@ -59,17 +61,17 @@ pub(crate) enum Verdict {
 }
 
 /// Commands that arrived together and share a fate.
-struct Group {
+struct QueuedCommands {
     commands: Vec<Command>,
     bytes: usize,
     /// Only a leader of this term may take them.
     epoch: Option<u64>,
     /// Another member sent them here as the leader; they are not sent on.
     forwarded: bool,
-    verdict: oneshot::Sender<Verdict>,
+    verdict: oneshot::Sender<ProposalResult>,
 }
 
-impl Group {
+impl QueuedCommands {
     /// Why member `me` can neither propose nor forward these commands under `lead`.
     fn refusal(&self, me: u64, lead: Leadership) -> Option<&'static str> {
         if self.epoch.is_some_and(|epoch| !lead.here || lead.term != epoch) {
@@ -87,13 +89,13 @@ impl Group {
 /// The way into the log.
 #[derive(Clone)]
 pub(crate) struct Submitter {
-    room: Arc<Room>,
-    queue: mpsc::Sender<Group>,
+    room: Arc<MemberState>,
+    queue: mpsc::Sender<QueuedCommands>,
 }
 
 impl Submitter {
     /// Starts the submit task of a member.
-    pub(crate) fn start(me: u64, room: Arc<Room>, raft: Raft, peers: Peers) -> Self {
+    pub(crate) fn start(me: u64, room: Arc<MemberState>, raft: Raft, peers: Peers) -> Self {
         let (queue, receiver) = mpsc::channel(QUEUE_COMMANDS_MAX);
         let desk = Batcher { me, room: room.clone(), raft, peers, queue: receiver, held: None, stamped: Millis(0) };
         rt::spawn("submit", desk.run());
@@ -122,14 +124,14 @@ impl Submitter {
                 match rt::timeout(deadline.since(rt::now()), verdict).await {
                     Some(Either::Left((Ok(outcome), _))) => return Ok(outcome),
                     // The entry is in the log of a majority: it comes here as well, unless this member is cut off.
-                    Some(Either::Right((Verdict::Applied { index }, _))) => {
+                    Some(Either::Right((ProposalResult::Applied { index }, _))) => {
                         doubt = Some(format!("it is in the log at {index}, which this member has not reached"));
                         if let Some(Ok(outcome)) = rt::timeout(deadline.since(rt::now()), &mut seat.outcome).await {
                             return Ok(outcome);
                         }
                     }
-                    Some(Either::Right((Verdict::NotTaken(why), _))) => refusal = why,
-                    Some(Either::Right((Verdict::Doubt(why), _))) => doubt = Some(why),
+                    Some(Either::Right((ProposalResult::NotTaken(why), _))) => refusal = why,
+                    Some(Either::Right((ProposalResult::Doubt(why), _))) => doubt = Some(why),
                     Some(Either::Left((Err(_), _))) => {
                         return Err(SubmitError::Unknown("this member stops".into()));
                     }
@@ -149,16 +151,16 @@ impl Submitter {
     }
 
     /// Commands that another member forwarded here.
-    pub(crate) async fn forwarded(&self, commands: Vec<Command>, epoch: Option<u64>) -> Verdict {
+    pub(crate) async fn forwarded(&self, commands: Vec<Command>, epoch: Option<u64>) -> ProposalResult {
         let mut bytes = 0;
         for command in &commands {
             match weigh(command) {
                 Ok(weight) => bytes += weight,
-                Err(why) => return Verdict::NotTaken(why.to_string()),
+                Err(why) => return ProposalResult::NotTaken(why.to_string()),
             }
         }
         if commands.is_empty() || commands.len() > ENTRY_COMMANDS_MAX {
-            return Verdict::NotTaken(format!("{} commands at once", commands.len()));
+            return ProposalResult::NotTaken(format!("{} commands at once", commands.len()));
         }
         self.offer(commands, bytes, epoch, true).await
     }
@@ -169,19 +171,20 @@ impl Submitter {
         bytes: usize,
         epoch: Option<u64>,
         forwarded: bool,
-    ) -> BoxFuture<'static, Verdict> {
+    ) -> BoxFuture<'static, ProposalResult> {
         let (verdict, receiver) = oneshot::channel();
-        let group = Group { commands, bytes, epoch, forwarded, verdict };
+        let group = QueuedCommands { commands, bytes, epoch, forwarded, verdict };
         match self.queue.try_send(group) {
             Err(mpsc::error::TrySendError::Full(_)) => {
-                futures::future::ready(Verdict::NotTaken(format!("{QUEUE_COMMANDS_MAX} commands wait already"))).boxed()
+                futures::future::ready(ProposalResult::NotTaken(format!("{QUEUE_COMMANDS_MAX} commands wait already")))
+                    .boxed()
             }
             Err(mpsc::error::TrySendError::Closed(_)) => {
-                futures::future::ready(Verdict::NotTaken("this member stops".into())).boxed()
+                futures::future::ready(ProposalResult::NotTaken("this member stops".into())).boxed()
             }
-            Ok(()) => {
-                receiver.map(|verdict| verdict.unwrap_or_else(|_| Verdict::Doubt("this member stops".into()))).boxed()
-            }
+            Ok(()) => receiver
+                .map(|verdict| verdict.unwrap_or_else(|_| ProposalResult::Doubt("this member stops".into())))
+                .boxed(),
         }
     }
 }
@@ -219,12 +222,12 @@ type Flight = BoxFuture<'static, ()>;
 /// The submit task.
 struct Batcher {
     me: u64,
-    room: Arc<Room>,
+    room: Arc<MemberState>,
     raft: Raft,
     peers: Peers,
-    queue: mpsc::Receiver<Group>,
+    queue: mpsc::Receiver<QueuedCommands>,
     /// Did not fit into the batch before it.
-    held: Option<Group>,
+    held: Option<QueuedCommands>,
     /// The stamp of the last entry made here.
     stamped: Millis,
 }
@@ -251,7 +254,7 @@ impl Batcher {
     }
 
     /// The next group; drives what is on its way meanwhile.
-    async fn next(&mut self, flying: &mut FuturesUnordered<Flight>) -> Option<Group> {
+    async fn next(&mut self, flying: &mut FuturesUnordered<Flight>) -> Option<QueuedCommands> {
         poll_fn(|context| {
             while let Poll::Ready(Some(())) = Pin::new(&mut *flying).poll_next(context) {}
             self.queue.poll_recv(context)
@@ -260,12 +263,12 @@ impl Batcher {
     }
 
     /// `first` and the groups that wait behind it, as many as fit into one entry. Groups that cannot go under `lead` are refused.
-    fn gather(&mut self, lead: Leadership, first: Group) -> Vec<Group> {
+    fn gather(&mut self, lead: Leadership, first: QueuedCommands) -> Vec<QueuedCommands> {
         let (mut batch, mut bytes, mut commands) = (Vec::new(), 0, 0);
         let waiting = std::iter::from_fn(|| self.queue.try_recv().ok());
         for group in std::iter::once(first).chain(waiting) {
             if let Some(why) = group.refusal(self.me, lead) {
-                tell(vec![group.verdict], &Verdict::NotTaken(why.into()));
+                tell(vec![group.verdict], &ProposalResult::NotTaken(why.into()));
                 continue;
             }
             bytes += group.bytes;
@@ -280,7 +283,7 @@ impl Batcher {
     }
 
     /// Proposes a batch, or forwards it to the leader; `None` if it is empty or was refused at once.
-    async fn send(&mut self, lead: Leadership, batch: Vec<Group>) -> Option<Flight> {
+    async fn send(&mut self, lead: Leadership, batch: Vec<QueuedCommands>) -> Option<Flight> {
         let mut commands = Vec::new();
         let mut callers = Vec::with_capacity(batch.len());
         for group in batch {
@@ -301,14 +304,14 @@ impl Batcher {
         &mut self,
         term: u64,
         commands: Vec<Command>,
-        callers: Vec<oneshot::Sender<Verdict>>,
+        callers: Vec<oneshot::Sender<ProposalResult>>,
     ) -> Option<Flight> {
         self.stamped = self.stamped.max(self.room.published.view().time()).max(Millis(rt::wall()));
         let entry = Entry { time: self.stamped, epoch: term, commands };
         let bytes = match record::encode(&entry) {
             Ok(bytes) => bytes,
             Err(why) => {
-                tell(callers, &Verdict::NotTaken(why.to_string()));
+                tell(callers, &ProposalResult::NotTaken(why.to_string()));
                 return None;
             }
         };
@@ -316,18 +319,18 @@ impl Batcher {
         let write =
             self.raft.write(Record { time: entry.time, bytes }).with_leader(Term::new(term)).responder(responder);
         if let Err(why) = write.await {
-            tell(callers, &Verdict::Doubt(why.to_string()));
+            tell(callers, &ProposalResult::Doubt(why.to_string()));
             return None;
         }
         let flight = async move {
             let verdict = match receiver.await {
-                Ok(Ok(done)) => Verdict::Applied { index: done.log_id.index },
+                Ok(Ok(done)) => ProposalResult::Applied { index: done.log_id.index },
                 // Whatever goes wrong after a leader has been given it, it may have reached others.
                 Ok(Err(why)) => {
                     tracing::debug!(%why, "an entry was not agreed while this member led");
-                    Verdict::Doubt("this member ceased to lead before a majority had it".into())
+                    ProposalResult::Doubt("this member ceased to lead before a majority had it".into())
                 }
-                Err(_) => Verdict::Doubt("Raft stopped".into()),
+                Err(_) => ProposalResult::Doubt("Raft stopped".into()),
             };
             tell(callers, &verdict);
         };
@@ -340,13 +343,13 @@ impl Batcher {
         lead: Leadership,
         leader: u64,
         commands: Vec<Command>,
-        callers: Vec<oneshot::Sender<Verdict>>,
+        callers: Vec<oneshot::Sender<ProposalResult>>,
     ) -> Option<Flight> {
         let entry = Entry { time: Millis(0), epoch: 0, commands };
         let record = match record::encode(&entry) {
             Ok(record) => record,
             Err(why) => {
-                tell(callers, &Verdict::NotTaken(why.to_string()));
+                tell(callers, &ProposalResult::NotTaken(why.to_string()));
                 return None;
             }
         };
@@ -355,13 +358,13 @@ impl Batcher {
         let flight = async move {
             let answer = room.while_led(lead, answer).await;
             let verdict = match answer.unwrap_or_else(|| Ok(Answer::Doubt("the leader was lost".into()))) {
-                Ok(Answer::Forwarded { index }) => Verdict::Applied { index },
-                Ok(Answer::NotTaken(why)) => Verdict::NotTaken(why),
-                Ok(Answer::Removed) => Verdict::NotTaken("this member was removed".into()),
-                Ok(Answer::Doubt(why) | Answer::Refused(why)) => Verdict::Doubt(why),
-                Ok(_) => Verdict::Doubt("the leader answered something else".into()),
-                Err(why) if why.delivered() => Verdict::Doubt(why.to_string()),
-                Err(why) => Verdict::NotTaken(why.to_string()),
+                Ok(Answer::Forwarded { index }) => ProposalResult::Applied { index },
+                Ok(Answer::NotTaken(why)) => ProposalResult::NotTaken(why),
+                Ok(Answer::Removed) => ProposalResult::NotTaken("this member was removed".into()),
+                Ok(Answer::Doubt(why) | Answer::Refused(why)) => ProposalResult::Doubt(why),
+                Ok(_) => ProposalResult::Doubt("the leader answered something else".into()),
+                Err(why) if why.delivered() => ProposalResult::Doubt(why.to_string()),
+                Err(why) => ProposalResult::NotTaken(why.to_string()),
             };
             tell(callers, &verdict);
         };
@@ -369,7 +372,7 @@ impl Batcher {
     }
 }
 
-fn tell(callers: Vec<oneshot::Sender<Verdict>>, verdict: &Verdict) {
+fn tell(callers: Vec<oneshot::Sender<ProposalResult>>, verdict: &ProposalResult) {
     for caller in callers {
         // It may have had its outcome already, and gone.
         let _ = caller.send(verdict.clone());

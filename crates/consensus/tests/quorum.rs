@@ -6,7 +6,7 @@ use bytes::Bytes;
 use consensus::{Health, Member, SubmitError};
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
-use store::watch::Interest;
+use store::watch::WatchFilter;
 
 type Test = Result<(), Box<dyn std::error::Error>>;
 
@@ -309,7 +309,7 @@ async fn many_callers_at_once_are_batched_and_watched_without_a_gap() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
     let from = members[2].view().revision();
-    let everything = Interest { resource: None, namespace: None, name: None, field: None };
+    let everything = WatchFilter { resource: None, namespace: None, name: None, field: None };
     let mut watch = members[2].watch(everything, from).expect("the ring holds it");
     let before = members[0].status().last;
     let mut tasks = Vec::new();
@@ -369,7 +369,7 @@ async fn the_past_can_be_read_and_watched_from() -> Test {
         assert!(then.time() <= *time && then.revision() >= *revision);
     }
     assert!(member.view_at(hashes[29].0.next()).await?.is_none(), "the future");
-    let everything = Interest { resource: None, namespace: None, name: None, field: None };
+    let everything = WatchFilter { resource: None, namespace: None, name: None, field: None };
     let mut watch = member.watch(everything, hashes[4].0).expect("retained");
     let mut seen = Vec::new();
     while seen.len() < 25 {

@@ -4,7 +4,7 @@
 use crate::net::{Network, Setup, done, put};
 use api::command::Condition;
 use api::revision::Revision;
-use consensus::{CheckpointStore, Health, Keep, Kept, Member, Tuning};
+use consensus::{CheckpointStore, Health, Kept, Member, RetentionPolicy, Tuning};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use store::history::History;
 use store::log::Options;
 use store::replay::replay;
 use store::view::StateHash;
-use store::watch::Interest;
+use store::watch::WatchFilter;
 
 type Test = Result<(), Box<dyn std::error::Error>>;
 
-const EVERYTHING: Interest = Interest { resource: None, namespace: None, name: None, field: None };
+const EVERYTHING: WatchFilter = WatchFilter { resource: None, namespace: None, name: None, field: None };
 
 /// Small segments, few entries behind a checkpoint, and a log of at most so many bytes.
 fn small(bytes: Option<u64>) -> Setup {
-    let keep = Keep { age: None, bytes, every: Duration::from_millis(50) };
+    let keep = RetentionPolicy { age: None, bytes, every: Duration::from_millis(50) };
     let tuning = Tuning { checkpoint_entries: 60, entries_behind: 20, ring_events: 16, keep, ..Tuning::default() };
     let log = Options { segment_bytes: 8 << 10, cache_bytes: 0, ..Options::default() };
     Setup { tuning, log, checkpoints: None }
@@ -214,7 +214,7 @@ async fn what_is_old_goes_and_what_is_young_stays() -> Test {
 async fn by_itself_everything_stays() -> Test {
     let network = Network::default();
     let mut setup = small(None);
-    setup.tuning.keep = Keep { every: Duration::from_millis(50), ..Keep::default() };
+    setup.tuning.keep = RetentionPolicy { every: Duration::from_millis(50), ..RetentionPolicy::default() };
     let (members, disks) = network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
     let made = write(&members[0], 0..300).await;
     rt::sleep(Duration::from_millis(300)).await;

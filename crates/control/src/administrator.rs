@@ -6,10 +6,10 @@ use crate::kubeconfig::{certificate, kubeconfig};
 use crate::limits::{ADMINISTRATORS_MAX, ENTER_PAUSE, KUBECONFIG_LEFT_MIN, KUBECONFIG_POLL};
 use crate::stop::Stop;
 use api::revision::Millis;
-use apiserver::founding::has_administrators;
+use apiserver::bootstrap::has_administrators;
 use apiserver::identity::ADMINISTRATORS;
 use consensus::{Member, MemberInfo};
-use link::authority::{Authority, Holder, Identity};
+use link::authority::{Authority, CertificateSubject, Identity};
 use link::renewal::expires;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Administrator {
         if self.good(now)? {
             return Ok(());
         }
-        let holder = Holder::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] };
+        let holder = CertificateSubject::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] };
         self.directory.keep_kubeconfig(&self.text(&self.authority.issue(&holder, now)?))
     }
 
@@ -113,7 +113,7 @@ mod tests {
         let user = apiserver::identity::User::from_certificate(&pem(&certificate)).expect("a user");
         assert!(user.in_group(ADMINISTRATORS) && !user.in_group("system:masters"));
         // A file of an earlier version, which holds for years, stays too.
-        let mut old = authority.issue(&Holder::Member { name: "m1".into() }, now).expect("issues");
+        let mut old = authority.issue(&CertificateSubject::Member { name: "m1".into() }, now).expect("issues");
         old.authority_pem = authority.certificate_pem().into();
         directory.keep_kubeconfig(&kubeconfig("c1", "https://10.0.0.1:6443", USER, &old)).expect("writes");
         assert_eq!(certificate_of(&keep("10.0.0.1:6443", 800)), old.certificate_pem);
@@ -125,6 +125,6 @@ mod tests {
 
     fn pem(text: &str) -> Vec<u8> {
         let lines = text.lines().filter(|line| !line.starts_with("-----")).collect::<String>();
-        api::base64::decode(&lines).expect("base64")
+        api::format::base64::decode(&lines).expect("base64")
     }
 }

@@ -64,11 +64,11 @@ impl CheckpointStore for Checkpoints {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use store::log::frame::Chain;
+    use store::log::frame::ChainHash;
     use store::state::State;
 
     fn kept(note: &[u8]) -> Kept {
-        Kept { state: State::default(), chain: Chain::default(), note: note.to_vec() }
+        Kept { state: State::default(), chain: ChainHash::default(), note: note.to_vec() }
     }
 
     #[test]

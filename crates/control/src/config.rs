@@ -1,5 +1,5 @@
 //! What a member is told when it starts.
-pub use consensus::Keep;
+pub use consensus::RetentionPolicy;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -18,7 +18,7 @@ pub struct Config {
     /// What members and nodes are told instead of `link`.
     pub advertise_link: Option<String>,
     /// How much of the past is kept.
-    pub keep: Keep,
+    pub keep: RetentionPolicy,
     /// `None`: no audit stream.
     pub audit: Option<AuditFile>,
     /// An AuthenticationConfiguration that names issuers of OpenID Connect.

@@ -324,7 +324,8 @@ mod tests {
         let key = directory.joining_key().expect("made").private_pem;
         assert!(directory.identity("m1").expect("reads").is_none(), "a key alone is no member");
         let authority = Authority::found("c1", Millis(rt::wall())).expect("founds");
-        let own = authority.issue(&link::authority::Holder::Member { name: "m1".into() }, Millis(rt::wall()));
+        let own =
+            authority.issue(&link::authority::CertificateSubject::Member { name: "m1".into() }, Millis(rt::wall()));
         let joining = Joining {
             key: key.clone(),
             certificate: own.expect("issues").certificate_pem,

@@ -5,19 +5,19 @@ use crate::checkpoints::Checkpoints;
 use crate::config::{Begin, Config};
 use crate::directory::{Credentials, Directory, Joining, MemberIdentity};
 use crate::error::ControlError;
-use crate::held;
 use crate::limits::{HEALTH_POLL, KEPT_SEGMENTS_MIN, LEADING_POLL, SEGMENT_BYTES_MIN};
 use crate::operator::Operator;
-use crate::wiring::{Given, Wired, wire};
+use crate::wait_for_release;
+use crate::wiring::{MemberParts, WiredMember, wire};
 use api::revision::Millis;
 use apiserver::http::{Identity as ServerIdentity, Server};
 use apiserver::server::ApiServer;
 use consensus::{Health, Member, MemberInfo, Tuning};
 use futures::future::BoxFuture;
-use link::authority::{Authority, Holder, Identity};
+use link::authority::{Authority, CertificateSubject, Identity};
 use link::error::LinkError;
 use link::quic::Endpoint;
-use link::reset::ResetSecret;
+use link::stateless_reset::ResetSecret;
 use link::token::{Role, Token};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use store::log::Log;
 
 /// A running member.
 pub struct Running {
-    wired: Wired,
+    wired: WiredMember,
     cluster: Arc<str>,
     endpoint: Endpoint,
     server: Server,
@@ -56,10 +56,11 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, ControlError>> {
         let cluster: Arc<str> = identity.cluster.as_str().into();
         let (own, secret) = proof(&identity.name, &credentials, now)?;
         let taken = |why: &LinkError| matches!(why, LinkError::Taken { .. });
-        let endpoint = held::take(taken, || Endpoint::serve(config.link, &own, secret)).await?;
+        let endpoint =
+            wait_for_release::retry_while_in_use(taken, || Endpoint::serve(config.link, &own, secret)).await?;
         let link = endpoint.local_address()?;
         let locked = |why: &DiskError| matches!(why, DiskError::Locked(_));
-        let disk = held::take(locked, || RealDisk::open(&directory.log())).await;
+        let disk = wait_for_release::retry_while_in_use(locked, || RealDisk::open(&directory.log())).await;
         let disk = Arc::new(disk.map_err(|why| ControlError::Log(why.to_string()))?);
         let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
         if identity.entered && log.reader().last().is_none() && log.purged().is_none() {
@@ -76,7 +77,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, ControlError>> {
             api: config.advertise_api.clone().unwrap_or_else(|| listener.to_string()),
         };
         let checkpoints: Arc<dyn consensus::CheckpointStore> = Arc::new(Checkpoints::open(directory.state()));
-        let given = Given {
+        let given = MemberParts {
             info: info.clone(),
             identity: identity.clone(),
             authority: match credentials {
@@ -174,7 +175,7 @@ impl Running {
 
     /// Stops in order: no new work, then the API, then the log. What was acknowledged is on the disk.
     pub async fn stop(self) {
-        let Wired { member, stop, tasks, .. } = self.wired;
+        let WiredMember { member, stop, tasks, .. } = self.wired;
         stop.stop();
         if member.leading().is_some() {
             // The others need not wait for an election. If there are none, nothing is lost.
@@ -210,9 +211,10 @@ fn check(config: &Config, identity: &MemberIdentity, authority_pem: &str) -> Res
 /// The certificate with which the member `name` serves and dials link, and its secret for resets.
 fn proof(name: &str, credentials: &Credentials, now: Millis) -> Result<(Identity, ResetSecret), ControlError> {
     match credentials {
-        Credentials::Authority(authority) => {
-            Ok((authority.issue(&Holder::Member { name: name.to_owned() }, now)?, authority.reset_secret(name)))
-        }
+        Credentials::Authority(authority) => Ok((
+            authority.issue(&CertificateSubject::Member { name: name.to_owned() }, now)?,
+            authority.reset_secret(name),
+        )),
         Credentials::Joining(joining) => {
             let secret = ResetSecret::parse(&joining.reset_secret);
             let damaged = || LinkError::Certificate("what the member joined with is damaged".into());
@@ -296,7 +298,7 @@ async fn serve_api(
     let names = [host(&info.api), Some(config.api.ip().to_string())];
     let names = names.into_iter().flatten().filter(|name| !name.is_empty() && name != "0.0.0.0" && name != "::");
     let names: std::collections::BTreeSet<String> = names.collect();
-    let own = authority.issue(&Holder::ApiServer { names: names.into_iter().collect() }, now)?;
+    let own = authority.issue(&CertificateSubject::ApiServer { names: names.into_iter().collect() }, now)?;
     let identity = ServerIdentity {
         chain: own.certificate_pem.into_bytes(),
         key: own.key_pem.into_bytes(),

@@ -1,27 +1,26 @@
 //! The member's side of node sessions: what concerns a node goes out, what it reports comes in. Nodes have sessions with the
 //! leader only. A session is the node's heartbeat: whether a node lives is never written while nothing changes.
 mod certificate;
-mod feed;
 mod liveness;
 mod named;
 mod report;
 mod routes;
+mod sessions;
 mod streams;
-mod table;
 mod tokens;
+mod updates;
 mod validation;
 mod writes;
 
 use crate::limits::{HELLO_MAX, NODE_QUEUE_MAX, SESSIONS_MAX, THROUGH_EVERY};
 use crate::peers::Peers;
 use crate::stop::Stop;
-use api::key::Key;
-use api::planted::{Bug, planted};
+use api::injected_bugs::{Bug, injected};
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
 use apiserver::authentication::signer::Signer;
 use bytes::Bytes;
 use consensus::{Member, Watch};
-use feed::{Feed, NAMED, NODES, PODS, SHARED, Say};
 use futures::future::select;
 use link::authority::Authority;
 use link::error::LinkError;
@@ -30,12 +29,13 @@ use link::message::{FromNode, ToNode};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use routes::{ROUTES, Routes};
+use sessions::Table;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Poll;
-use store::watch::{Behind, Interest};
-use table::Table;
+use store::watch::{RevisionTooOld, WatchFilter};
 use tokio::sync::mpsc;
+use updates::{Feed, NAMED, NODES, NodeUpdate, PODS, SHARED};
 use writes::Author;
 
 /// The domain of names inside the cluster.
@@ -186,7 +186,7 @@ impl Nodes {
         let view = self.member.linearizable().await.map_err(|why| LinkError::Closed(why.0))?;
         // What is no longer in memory is not read from the log for it: all that concerns a node is soon told.
         let known = (seen > Revision(0) && seen <= view.revision()).then(|| self.watch(node, seen).ok()).flatten();
-        let known = known.filter(|known| known.in_memory() || planted(Bug::FeedsWithoutEnd));
+        let known = known.filter(|known| known.in_memory() || injected(Bug::FeedsWithoutEnd));
         let full = known.is_none();
         let mut watches = match known {
             Some(watches) => watches,
@@ -217,9 +217,9 @@ impl Nodes {
         }
     }
 
-    fn watch(&self, node: &str, from: Revision) -> Result<Watches, Behind> {
-        let of = |resource: &str| Interest { resource: Some(resource.into()), ..Interest::default() };
-        let mine = Interest { field: Some(("spec.nodeName".into(), node.into())), ..of(PODS) };
+    fn watch(&self, node: &str, from: Revision) -> Result<Watches, RevisionTooOld> {
+        let of = |resource: &str| WatchFilter { resource: Some(resource.into()), ..WatchFilter::default() };
+        let mine = WatchFilter { field: Some(("spec.nodeName".into(), node.into())), ..of(PODS) };
         let rest = SHARED.iter().chain(&NAMED).map(|resource| of(resource));
         let interests = [mine, of(NODES)].into_iter().chain(rest);
         Ok(Watches { list: interests.map(|interest| self.member.watch(interest, from)).collect::<Result<_, _>>()? })
@@ -233,8 +233,8 @@ enum Stopped {
     Lost(LinkError),
 }
 
-impl From<Behind> for Stopped {
-    fn from(_: Behind) -> Self {
+impl From<RevisionTooOld> for Stopped {
+    fn from(_: RevisionTooOld) -> Self {
         Self::Behind
     }
 }
@@ -256,16 +256,19 @@ impl Watches {
     }
 
     /// Keys that have changed; waits until there are some.
-    async fn next(&mut self) -> Result<BTreeSet<Key>, Behind> {
+    async fn next(&mut self) -> Result<BTreeSet<Key>, RevisionTooOld> {
         self.keys(|keys, _| !keys.is_empty()).await
     }
 
     /// Keys that have changed up to `target`.
-    async fn until(&mut self, target: Revision) -> Result<BTreeSet<Key>, Behind> {
+    async fn until(&mut self, target: Revision) -> Result<BTreeSet<Key>, RevisionTooOld> {
         self.keys(|_, through| through >= target).await
     }
 
-    async fn keys(&mut self, enough: impl Fn(&BTreeSet<Key>, Revision) -> bool) -> Result<BTreeSet<Key>, Behind> {
+    async fn keys(
+        &mut self,
+        enough: impl Fn(&BTreeSet<Key>, Revision) -> bool,
+    ) -> Result<BTreeSet<Key>, RevisionTooOld> {
         let mut keys = BTreeSet::new();
         loop {
             // One turn over all watches: each gives what it has and remembers whom to wake.
@@ -280,8 +283,8 @@ impl Watches {
                             some = true;
                         }
                         // It has fallen behind what is in memory, and would begin to read the log anew at each turn.
-                        Poll::Pending if !watch.in_memory() && !planted(Bug::FeedsWithoutEnd) => {
-                            return Poll::Ready(Err(Behind { oldest: watch.cursor() }));
+                        Poll::Pending if !watch.in_memory() && !injected(Bug::FeedsWithoutEnd) => {
+                            return Poll::Ready(Err(RevisionTooOld { oldest: watch.cursor() }));
                         }
                         Poll::Pending => {}
                     }
@@ -311,12 +314,12 @@ async fn tell(outbox: &mpsc::Sender<Bytes>, frame: Bytes) -> Result<(), LinkErro
     outbox.send(frame).await.map_err(|_| LinkError::Closed("the node is gone".into()))
 }
 
-async fn say(outbox: &mpsc::Sender<Bytes>, said: Vec<Say>) -> Result<(), LinkError> {
+async fn say(outbox: &mpsc::Sender<Bytes>, said: Vec<NodeUpdate>) -> Result<(), LinkError> {
     for one in said {
         let frame = match one {
-            Say::Set(object) => set(&object.key.resource, &object.bytes),
-            Say::Route(route) => set(ROUTES, &route),
-            Say::Gone(key) => json(&ToNode::Gone {
+            NodeUpdate::Set(object) => set(&object.key.resource, &object.bytes),
+            NodeUpdate::Route(route) => set(ROUTES, &route),
+            NodeUpdate::Gone(key) => json(&ToNode::Gone {
                 resource: key.resource.to_string(),
                 namespace: key.namespace.to_string(),
                 name: key.name.to_string(),

@@ -1,18 +1,22 @@
 //! What operates the cluster itself: status, tokens, members, the log (the adapter of the API server's port). It answers from
 //! this member and asks the others over link.
-use crate::door::Door;
+pub(crate) mod join_tokens;
+pub(crate) mod load_generator;
+pub(crate) mod member_changes;
+
 use crate::limits::{ASK_MAX, LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS};
-use crate::load;
+use crate::link_server::LinkServer;
+use crate::member_protocol::{
+    ClusterStatus, MemberLine, MemberRequest, MemberResponse, MemberStatus, NodeLine, NodeSession, StateAt,
+};
 use crate::peers::Peers;
-use crate::submit::By;
-use crate::tokens;
-use crate::words::{AskMember, ClusterStatus, MemberLine, MemberStatus, NodeLine, NodeSession, StateAt, Told};
+use crate::submit::Actor;
 use api::command::Refusal;
 use api::revision::{Millis, Revision};
 use api::status::Status;
-use apiserver::operator::{Answer, Operation};
+use apiserver::handlers::operator::{Answer, Operation};
 use bytes::Bytes;
-use consensus::Standing;
+use consensus::MembershipEntry;
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, stream};
 use link::limits::TOKEN_MAX;
@@ -24,11 +28,11 @@ use store::replay::{CommandLine, Line, LineResult};
 /// Cloning it clones the handle.
 #[derive(Clone)]
 pub struct Operator {
-    pub door: Door,
+    pub door: LinkServer,
     pub peers: Peers,
 }
 
-impl apiserver::operator::Operator for Operator {
+impl apiserver::handlers::operator::Operator for Operator {
     fn call(&self, operation: Operation) -> BoxFuture<'static, Result<Answer, Status>> {
         let operator = self.clone();
         async move { operator.answer(operation).await }.boxed()
@@ -42,10 +46,10 @@ impl Operator {
             asked.or_else(|| operation.body[name].as_str()).unwrap_or_default().to_owned()
         };
         let number = |name: &str| operation.body[name].as_u64().or_else(|| text(name).parse().ok());
-        let by = By { actor: &operation.actor, agent: &operation.agent };
+        let by = Actor { actor: &operation.actor, agent: &operation.agent };
         match (operation.verb.as_str(), operation.change) {
             ("status", false) => Ok(Answer::Value(value(&self.status().await))),
-            ("token", false) => Ok(Answer::Value(json!({"tokens": tokens::list(&self.door.member.view())}))),
+            ("token", false) => Ok(Answer::Value(json!({"tokens": join_tokens::list(&self.door.member.view())}))),
             ("token", true) => self.token(by, &text("role"), number("validSeconds"), None).await.map(Answer::Value),
             ("member", false) => Ok(Answer::Value(json!({"members": members(&self.door.member.members())}))),
             ("member/remove", true) => self.remove(by, &text("name")).await.map(Answer::Value),
@@ -56,14 +60,14 @@ impl Operator {
             ("member/lead", true) => self.hand_over(by, &text("name")).await.map(Answer::Value),
             ("log", false) => self.log(number("from"), number("to"), number("after")).await,
             ("load", true) => {
-                let load = load::Load {
+                let load = load_generator::Load {
                     clients: number("clients").unwrap_or(1),
                     size: number("size").unwrap_or(1_024),
                     seconds: number("seconds").unwrap_or(1),
                     objects: number("objects"),
                     keep: operation.body["keep"].as_bool().unwrap_or(false),
                 };
-                load::run(&self.door.member, &load).await.map(Answer::Value)
+                load_generator::run(&self.door.member, &load).await.map(Answer::Value)
             }
             (verb, _) => Err(Status::new(404, "NotFound", format!("there is no operation {verb}"))),
         }
@@ -97,24 +101,24 @@ impl Operator {
         }
     }
 
-    pub(crate) async fn status_of(&self, standing: &Standing) -> Result<MemberStatus, String> {
+    pub(crate) async fn status_of(&self, standing: &MembershipEntry) -> Result<MemberStatus, String> {
         if standing.info.id == self.own_id() {
             return Ok(self.door.status());
         }
-        match self.peers.ask(&standing.info.link, &AskMember::Status, ASK_MAX).await {
-            Ok(Told::Status(status)) if status.id == standing.info.id => Ok(*status),
-            Ok(Told::Status(status)) => Err(format!("member {} answers at its address", status.id)),
+        match self.peers.ask(&standing.info.link, &MemberRequest::Status, ASK_MAX).await {
+            Ok(MemberResponse::Status(status)) if status.id == standing.info.id => Ok(*status),
+            Ok(MemberResponse::Status(status)) => Err(format!("member {} answers at its address", status.id)),
             Ok(_) => Err("it gave another answer".to_owned()),
             Err(why) => Err(why.to_string()),
         }
     }
 
-    async fn state_of(&self, standing: &Standing, index: u64) -> Option<StateAt> {
+    async fn state_of(&self, standing: &MembershipEntry, index: u64) -> Option<StateAt> {
         if standing.info.id == self.own_id() {
             return self.door.state_at(index);
         }
-        match self.peers.ask(&standing.info.link, &AskMember::State { index }, ASK_MAX).await {
-            Ok(Told::State(state)) => state,
+        match self.peers.ask(&standing.info.link, &MemberRequest::State { index }, ASK_MAX).await {
+            Ok(MemberResponse::State(state)) => state,
             Ok(_) | Err(_) => None,
         }
     }
@@ -124,13 +128,13 @@ impl Operator {
     }
 
     /// The sessions of nodes, which are with the leader.
-    async fn sessions(&self, standings: &[Standing]) -> Vec<NodeSession> {
+    async fn sessions(&self, standings: &[MembershipEntry]) -> Vec<NodeSession> {
         let member = &self.door.member;
         let leader = if member.leading().is_some() { None } else { member.status().leader };
         let leader = standings.iter().find(|standing| Some(standing.info.id) == leader);
         let Some(leader) = leader else { return self.door.node_sessions() };
-        match self.peers.ask(&leader.info.link, &AskMember::Nodes, ASK_MAX).await {
-            Ok(Told::Nodes(sessions)) => sessions,
+        match self.peers.ask(&leader.info.link, &MemberRequest::Nodes, ASK_MAX).await {
+            Ok(MemberResponse::Nodes(sessions)) => sessions,
             Ok(_) | Err(_) => Vec::new(),
         }
     }
@@ -138,7 +142,7 @@ impl Operator {
     /// Makes a token; for a member that is to take the place of another, with that one's id.
     pub(crate) async fn token(
         &self,
-        by: By<'_>,
+        by: Actor<'_>,
         role: &str,
         valid_seconds: Option<u64>,
         replaces: Option<u64>,
@@ -151,7 +155,7 @@ impl Operator {
             return Err(Status::bad_request(format!("validSeconds: a token holds for 1 second to {days} days")));
         }
         let authority = &self.door.opened().map_err(|why| Status::unavailable(why.to_string()))?.authority;
-        let token = tokens::create(&self.door.member, by, authority, role, valid_ms, replaces).await?;
+        let token = join_tokens::create(&self.door.member, by, authority, role, valid_ms, replaces).await?;
         let members: Vec<String> = self.door.member.members().into_iter().map(|standing| standing.info.link).collect();
         Ok(
             json!({"token": token.to_string(), "id": token.id, "role": role.text(), "expires": token.expires.rfc3339(), "members": members}),
@@ -182,7 +186,7 @@ fn value(shape: &impl serde::Serialize) -> Value {
     serde_json::to_value(shape).unwrap_or_default()
 }
 
-fn member_line(standing: &Standing, told: Result<MemberStatus, String>, state: Option<StateAt>) -> MemberLine {
+fn member_line(standing: &MembershipEntry, told: Result<MemberStatus, String>, state: Option<StateAt>) -> MemberLine {
     let info = standing.info.clone();
     let (status, silence) = match told {
         Ok(status) => (Some(status), String::new()),
@@ -230,8 +234,8 @@ pub fn log_line(line: &Line) -> Value {
 }
 
 /// Members as people and programs read them.
-pub(crate) fn members(standings: &[Standing]) -> Vec<Value> {
-    let line = |standing: &Standing| {
+pub(crate) fn members(standings: &[MembershipEntry]) -> Vec<Value> {
+    let line = |standing: &MembershipEntry| {
         let info = &standing.info;
         json!({"id": info.id, "name": info.name, "link": info.link, "api": info.api, "voter": standing.voter})
     };

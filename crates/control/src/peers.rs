@@ -1,7 +1,7 @@
 //! The way to the other members: one session each, made when first needed and again when it broke. Consensus calls over it
 //! (the adapter of its port `Transport`), and so does whatever one member asks of another. It knows addresses, no roles.
 use crate::limits::{ASK_MAX, RECONNECT_PAUSE};
-use crate::words::{AskMember, Told};
+use crate::member_protocol::{MemberRequest, MemberResponse};
 use bytes::Bytes;
 use consensus::{MemberInfo, Transport, TransportError};
 use futures::FutureExt;
@@ -74,9 +74,9 @@ impl Peers {
     pub async fn ask(
         &self,
         address: &str,
-        question: &AskMember,
+        question: &MemberRequest,
         limit: std::time::Duration,
-    ) -> Result<Told, LinkError> {
+    ) -> Result<MemberResponse, LinkError> {
         let asking = async {
             let (mut sender, mut receiver) = self.open(address, question).await?;
             sender.finish().await?;
@@ -90,7 +90,7 @@ impl Peers {
     ///
     /// # Errors
     /// If it cannot be reached.
-    pub async fn open(&self, address: &str, head: &AskMember) -> Result<(Sender, Receiver), LinkError> {
+    pub async fn open(&self, address: &str, head: &MemberRequest) -> Result<(Sender, Receiver), LinkError> {
         let text = serde_json::to_vec(head).map_err(|why| link::frame::FrameError::Garbage(why.to_string()))?;
         let late = || LinkError::Unreachable { address: address.into(), why: "no stream in time".into() };
         rt::timeout(ASK_MAX, self.stream(address, &text)).await.ok_or_else(late)?

@@ -5,7 +5,7 @@ use consensus::{Member, SubmitError};
 
 /// Who changes something, and with which program: what an entry of the log says of its author.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct By<'a> {
+pub(crate) struct Actor<'a> {
     pub(crate) actor: &'a str,
     pub(crate) agent: &'a str,
 }
@@ -14,7 +14,7 @@ pub(crate) struct By<'a> {
 ///
 /// # Errors
 /// As `Member::submit`.
-pub(crate) async fn announce(member: &Member, by: By<'_>, what: &str) -> Result<(), SubmitError> {
+pub(crate) async fn record_membership_change(member: &Member, by: Actor<'_>, what: &str) -> Result<(), SubmitError> {
     command(member, by, member.view().revision(), what, Vec::new()).await.map(|_| ())
 }
 
@@ -24,7 +24,7 @@ pub(crate) async fn announce(member: &Member, by: By<'_>, what: &str) -> Result<
 /// As `Member::submit`.
 pub(crate) async fn submit(
     member: &Member,
-    by: By<'_>,
+    by: Actor<'_>,
     read: Revision,
     writes: Vec<Write>,
 ) -> Result<Outcome, SubmitError> {
@@ -37,7 +37,7 @@ pub(crate) async fn submit(
 /// As `Member::submit`.
 pub(crate) async fn command(
     member: &Member,
-    by: By<'_>,
+    by: Actor<'_>,
     read: Revision,
     note: &str,
     writes: Vec<Write>,

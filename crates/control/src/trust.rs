@@ -3,9 +3,9 @@
 use crate::config::Config;
 use crate::error::ControlError;
 use apiserver::authentication::authenticator::Authenticator;
-use apiserver::authentication::chain::Trust;
 use apiserver::authentication::config;
 use apiserver::authentication::signer::Signer;
+use apiserver::authentication::union::AuthenticationConfig;
 use link::authority::Authority;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ pub(crate) fn signer(authority: &Authority) -> Arc<Signer> {
     Arc::new(Signer::from_seed(&authority.token_seed()))
 }
 
-pub(crate) fn of(authority: &Authority, others: Vec<Arc<dyn Authenticator>>) -> Trust {
-    Trust { signer: signer(authority), authority_pem: authority.certificate_pem().into(), others }
+pub(crate) fn of(authority: &Authority, others: Vec<Arc<dyn Authenticator>>) -> AuthenticationConfig {
+    AuthenticationConfig { signer: signer(authority), authority_pem: authority.certificate_pem().into(), others }
 }
 
 /// Those whom the member's files name.

@@ -1,24 +1,24 @@
 //! A member on what it is given (identity, log, disk, sessions): consensus, door, API, deciders, nodes, wired to each other. A process
 //! and a simulation both come through here, so that what is simulated is what runs. It opens nothing and holds no rule.
-use crate::certificates::Certificates;
-use crate::decide;
+use crate::bootstrap::ClusterBootstrap;
+use crate::controller_manager;
+use crate::csr_signer::Certificates;
 use crate::directory::MemberIdentity;
-use crate::door::Door;
 use crate::error::ControlError;
-use crate::founding::Founding;
 use crate::limits::{ENTER_MAX, ENTER_PAUSE};
+use crate::link_server::LinkServer;
+use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
 use crate::operator::Operator;
 use crate::peers::Peers;
 use crate::stop::Stop;
 use crate::trust;
-use crate::words::{AskMember, Told};
 use apiserver::audit::sink::Audit;
 use apiserver::authentication::authenticator::Authenticator;
-use apiserver::room::Parts;
 use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
 use consensus::{CheckpointStore, Member, MemberInfo, Options, Tuning};
-use controllers::controller::Controller;
+use controllers::framework::controller::Controller;
 use futures::future::BoxFuture;
 use link::authority::Authority;
 use link::sessions::Sessions;
@@ -28,7 +28,7 @@ use store::disk::Disk;
 use store::log::Log;
 
 /// What a member is made of.
-pub struct Given {
+pub struct MemberParts {
     pub info: MemberInfo,
     pub identity: MemberIdentity,
     /// `None`: the cluster hands it over when it takes the member in.
@@ -46,7 +46,7 @@ pub struct Given {
 }
 
 /// A member that has its place in the cluster. Its API answers whoever is led to it.
-pub struct Wired {
+pub struct WiredMember {
     pub member: Member,
     pub api: ApiServer,
     pub operator: Operator,
@@ -59,15 +59,15 @@ pub struct Wired {
 ///
 /// # Errors
 /// If its log is of no use, or the cluster does not take it.
-pub fn wire(given: Given) -> BoxFuture<'static, Result<Wired, ControlError>> {
+pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
-        let Given { info, identity, authority, log, disk, checkpoints, sessions, tuning, audit, others } = given;
+        let MemberParts { info, identity, authority, log, disk, checkpoints, sessions, tuning, audit, others } = given;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
         let member = Member::start(Options { info: info.clone(), log, disk, checkpoints, transport, tuning }).await?;
         whereabouts(&member, &info)?;
         let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()));
-        let door = Door::new(member.clone(), &identity.cluster);
+        let door = LinkServer::new(member.clone(), &identity.cluster);
         let open = |authority: &Arc<Authority>| {
             let nodes = nodes.clone().signing(trust::signer(authority), authority.clone());
             door.open(nodes.clone(), authority.clone());
@@ -89,25 +89,26 @@ pub fn wire(given: Given) -> BoxFuture<'static, Result<Wired, ControlError>> {
         let operator = Operator { door, peers };
         let (ways, operations) = (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
         let trust = trust::of(&authority, others);
-        let parts = Parts { nodes: ways, operator: operations, audit, trust, ..Parts::new(member.clone()) };
-        Ok(Wired { member, api: ApiServer::new(parts), operator, authority, stop, tasks })
+        let parts =
+            ServerConfig { nodes: ways, operator: operations, audit, trust, ..ServerConfig::new(member.clone()) };
+        Ok(WiredMember { member, api: ApiServer::new(parts), operator, authority, stop, tasks })
     })
 }
 
-impl Wired {
+impl WiredMember {
     /// Begins what a member does by itself: deciding, serving nodes, writing what every cluster has. `api`: where its API is served.
     pub fn begin(&mut self, api: SocketAddr) {
         let (member, stop, door) = (&self.member, &self.stop, &self.operator.door);
         if let Ok(opened) = door.opened() {
             self.tasks.push(rt::spawn("nodes", opened.nodes.clone().run(stop.clone())));
         }
-        self.tasks.push(rt::spawn("decide", decide::run(member.clone(), deciders(), stop.clone())));
+        self.tasks.push(rt::spawn("decide", controller_manager::run(member.clone(), deciders(), stop.clone())));
         let certificates =
             Certificates { member: member.clone(), api: self.api.clone(), authority: self.authority.clone() };
         self.tasks.push(rt::spawn("certificates", certificates.run(stop.clone())));
         let authority_pem = self.authority.certificate_pem().to_owned();
         let founding =
-            Founding { member: member.clone(), api: self.api.clone(), own: (member.id(), api), authority_pem };
+            ClusterBootstrap { member: member.clone(), api: self.api.clone(), own: (member.id(), api), authority_pem };
         self.tasks.push(rt::spawn("found", founding.run(stop.clone())));
     }
 }
@@ -146,18 +147,18 @@ async fn enter(
         return Ok(authority.clone());
     }
     let MemberInfo { id, name, link, api } = info.clone();
-    let question = AskMember::Enter { id, name, link, api, replaces: identity.replaces };
+    let question = MemberRequest::Enter { id, name, link, api, replaces: identity.replaces };
     let began = rt::now();
     let mut last = "no other member's address is known".to_owned();
     while rt::now().since(began) < ENTER_MAX {
         for address in identity.members.iter().filter(|address| **address != info.link) {
             match peers.ask(address, &question, ENTER_MAX).await {
-                Ok(Told::Taken { authority: certificate, authority_key }) => {
+                Ok(MemberResponse::Taken { authority: certificate, authority_key }) => {
                     let given = || Authority::open(&certificate, &authority_key).map(Arc::new);
                     return Ok(authority.map_or_else(given, Ok)?);
                 }
-                Ok(Told::Refused { why }) => return Err(ControlError::NoPlace(why)),
-                Ok(Told::Later { why }) => last = why,
+                Ok(MemberResponse::Refused { why }) => return Err(ControlError::NoPlace(why)),
+                Ok(MemberResponse::Later { why }) => last = why,
                 Ok(_) => last = format!("{address} gave another answer"),
                 Err(why) => last = why.to_string(),
             }

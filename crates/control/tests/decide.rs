@@ -1,13 +1,13 @@
 //! The leader's loop with a toy controller on a member that stands alone: what happens becomes decisions, decisions become commands.
 use api::command::{Change, Command, CommandId, Condition, Outcome, Write};
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
+use api::watch_event::WatchEvent;
 use consensus::Member;
-use control::decide;
+use control::controller_manager;
 use control::stop::Stop;
-use controllers::controller::Controller;
+use controllers::framework::controller::Controller;
 use serde_json::{Value, json};
 use std::time::Duration;
 use store::view::View;
@@ -54,7 +54,7 @@ fn copy(view: &View, of: &Key, now: Millis) -> Decision {
     Decision::one(vec![Write { key: key(&name), condition, change: map(&name, data) }], "a copy")
 }
 
-fn keys(event: &Event, _: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, _: &View) -> Vec<Key> {
     // A copy that somebody changed is made right again.
     let name = event.object.key.name.replace("copy-", "of-");
     if name.starts_with("of-") { vec![key(&name)] } else { Vec::new() }
@@ -85,7 +85,7 @@ async fn copied(member: &Member, name: &str, data: &Value) -> u64 {
 async fn what_is_there_and_what_comes_is_decided() {
     let (member, stop) = (Member::alone(), Stop::default());
     put(&member, "of-a", json!({"x": "before"})).await;
-    let running = rt::spawn("decide", decide::run(member.clone(), vec![COPIER], stop.clone()));
+    let running = rt::spawn("decide", controller_manager::run(member.clone(), vec![COPIER], stop.clone()));
     copied(&member, "copy-a", &json!({"x": "before"})).await;
     for number in 0..50 {
         put(&member, &format!("of-{number}"), json!({"x": number.to_string()})).await;
@@ -107,7 +107,7 @@ async fn what_is_there_and_what_comes_is_decided() {
 #[tokio::test]
 async fn a_timer_becomes_an_entry_and_is_kept() {
     let (member, stop) = (Member::alone(), Stop::default());
-    rt::spawn("decide", decide::run(member.clone(), vec![COPIER], stop.clone()));
+    rt::spawn("decide", controller_manager::run(member.clone(), vec![COPIER], stop.clone()));
     let at = rt::wall() + 400;
     put(&member, "of-late", json!({"at": at.to_string()})).await;
     rt::sleep(Duration::from_millis(200)).await;
@@ -120,7 +120,7 @@ async fn a_timer_becomes_an_entry_and_is_kept() {
 #[tokio::test]
 async fn under_contention_the_last_word_is_copied() {
     let (member, stop) = (Member::alone(), Stop::default());
-    rt::spawn("decide", decide::run(member.clone(), vec![COPIER], stop.clone()));
+    rt::spawn("decide", controller_manager::run(member.clone(), vec![COPIER], stop.clone()));
     for round in 0..200 {
         put(&member, "of-hot", json!({"x": round.to_string()})).await;
         put(&member, "copy-hot", json!({"x": format!("meddled {round}")})).await;
@@ -134,7 +134,7 @@ async fn under_contention_the_last_word_is_copied() {
 async fn a_defect_in_one_decision_leaves_the_others_alone() {
     let (member, stop) = (Member::alone(), Stop::default());
     let clumsy = Controller { decide: copy_badly, ..COPIER };
-    let running = rt::spawn("decide", decide::run(member.clone(), vec![clumsy], stop.clone()));
+    let running = rt::spawn("decide", controller_manager::run(member.clone(), vec![clumsy], stop.clone()));
     put(&member, "of-bad", json!({"x": "1"})).await;
     put(&member, "of-good", json!({"x": "1"})).await;
     copied(&member, "copy-good", &json!({"x": "1"})).await;

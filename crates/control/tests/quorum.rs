@@ -1,5 +1,5 @@
 //! Three whole members in one process on loopback: found, join, agree, serve a node through any of them, lose the leader, go on.
-use apiserver::operator::{Answer, Operation, Operator as _};
+use apiserver::handlers::operator::{Answer, Operation, Operator as _};
 use control::config::{Begin, Config};
 use control::error::ControlError;
 use control::member::{Running, start};
@@ -19,7 +19,7 @@ fn config(name: &str, dir: &Path, begin: Begin) -> Config {
         link: "127.0.0.1:0".parse().expect("an address"),
         advertise_api: None,
         advertise_link: None,
-        keep: control::config::Keep::default(),
+        keep: control::config::RetentionPolicy::default(),
         audit: None,
         issuers: None,
         webhook: None,
@@ -171,8 +171,8 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     // The old one is told, and its directory is of no more use; what it holds it does not serve.
     let why = within("the old one ends", async || rt::timeout(Duration::from_secs(1), third.failed()).await).await;
     assert!(matches!(&why, ControlError::Removed { name, .. } if name == "m3"), "{why}");
-    let service = apiserver::server::ApiServer::new(apiserver::room::Parts::new(third.member().clone()));
-    let request = apiserver::request::Request {
+    let service = apiserver::server::ApiServer::new(apiserver::state::ServerConfig::new(third.member().clone()));
+    let request = apiserver::http::request::Request {
         method: Default::default(),
         uri: "/api/v1/namespaces?resourceVersion=0".parse().expect("a path"),
         headers: Default::default(),

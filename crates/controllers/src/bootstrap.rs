@@ -1,13 +1,13 @@
 //! What every cluster has from its first moment: four namespaces, two priorities of the system.
 //! It makes what is missing and never changes what is there. The Service of the API itself is written where its address is claimed
 //! and its members are known.
-use crate::controller::Controller;
-use crate::writes::create;
+use crate::framework::controller::Controller;
+use crate::framework::writes::create;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::kinds::core::service_account::{DEFAULT, default_account};
+use api::object::key::Key;
 use api::revision::Millis;
-use api::service_account::{DEFAULT, default_account};
+use api::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
 use store::view::View;
 
@@ -20,10 +20,14 @@ fn key() -> Key {
     Key::new("bootstrap", "", "")
 }
 
-fn keys(event: &Event, _view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let object = &event.object.key;
     let ours = matches!(&*object.resource, "namespaces" | CLASSES);
-    if ours && (event.act == Act::Deleted || &*object.resource == "namespaces") { vec![key()] } else { Vec::new() }
+    if ours && (event.act == EventType::Deleted || &*object.resource == "namespaces") {
+        vec![key()]
+    } else {
+        Vec::new()
+    }
 }
 
 fn all(_view: &View) -> Vec<Key> {

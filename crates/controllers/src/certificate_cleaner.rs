@@ -1,14 +1,14 @@
 //! Requests for certificates that nobody needs any more: answered ones after an hour, those that nobody answers after a day, as in
 //! Kubernetes. It reads conditions, and no certificate.
-use crate::controller::Controller;
-use crate::fields::{list, text};
+use crate::framework::controller::Controller;
+use crate::framework::writes::remove;
 use crate::limits::{REQUEST_ANSWERED_MILLIS, REQUEST_OPEN_MILLIS, SWEEP_DRAFTS};
-use crate::writes::remove;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{list, text};
+use api::watch_event::{EventType, WatchEvent};
 use store::view::View;
 
 const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
@@ -16,8 +16,8 @@ const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
 /// One key for all: there are few.
 pub(crate) const CONTROLLER: Controller = Controller { name: "certificate_cleaner", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
-    if &*event.object.key.resource == RESOURCE && event.act != Act::Deleted { all(view) } else { Vec::new() }
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
+    if &*event.object.key.resource == RESOURCE && event.act != EventType::Deleted { all(view) } else { Vec::new() }
 }
 
 fn all(_view: &View) -> Vec<Key> {

@@ -1,15 +1,15 @@
 //! The Service `kube-system/kube-dns`, by which clients expect to find the cluster's name server, with one endpoint a node: each node answers
 //! for its own pods. If somebody gives it a selector, it is theirs, and so are its endpoints.
-use crate::bodies::admit;
-use crate::controller::Controller;
-use crate::fields::{at, text};
-use crate::writes::{create, remove, replace};
+use crate::framework::controller::Controller;
+use crate::framework::objects::admit;
+use crate::framework::writes::{create, remove, replace};
 use api::command::Write;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{at, text};
+use api::watch_event::{EventType, WatchEvent};
 use core::net::Ipv4Addr;
 use serde_json::{Value, json};
 use store::view::View;
@@ -36,15 +36,17 @@ fn node_of(slice: &Object) -> Option<Key> {
     if ours { Some(Key::new(NODES, "", slice.key.name.strip_prefix(NAME)?.strip_prefix('-')?)) } else { None }
 }
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
         // A node keeps its range for life.
-        NODES if event.act == Act::Modified && view.get(SLICES, NAMESPACE, &slice_name(key)).is_some() => Vec::new(),
+        NODES if event.act == EventType::Modified && view.get(SLICES, NAMESPACE, &slice_name(key)).is_some() => {
+            Vec::new()
+        }
         NODES => vec![key.clone()],
         SLICES => node_of(&event.object).into_iter().collect(),
         SERVICES if *key == service() => all(view),
-        ADDRESSES if &*key.name == ADDRESS && event.act == Act::Deleted => vec![service()],
+        ADDRESSES if &*key.name == ADDRESS && event.act == EventType::Deleted => vec![service()],
         "namespaces" if &*key.name == NAMESPACE => all(view),
         _ => Vec::new(),
     }

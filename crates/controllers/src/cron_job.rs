@@ -1,22 +1,22 @@
 //! CronJob: a Job each time its schedule is due in the time of its zone, and of those that have ended only a few. Its Jobs do the work; it
 //! counts no pods.
 
-use crate::conditions::is_true;
-use crate::controller::Controller;
-use crate::fields::{at, flag, number, set, text};
-use crate::owners::{controlled, controller_key, controller_reference};
-use crate::reports;
-use crate::writes::{begin_deletion, create, replace};
+use crate::framework::controller::Controller;
+use crate::framework::events;
+use crate::framework::owner_references::{controlled, controller_key, controller_reference};
+use crate::framework::writes::{begin_deletion, create, replace};
 use api::command::Write;
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
+use api::event_recorder::KubernetesEvent;
 use api::kind::Kind;
+use api::kinds::batch::cron_job::schedule::{self, CronSchedule};
 use api::kinds::builtin;
+use api::kinds::conditions::is_true;
 use api::object::Object;
-use api::report::Report;
+use api::object::key::Key;
 use api::revision::Millis;
-use api::schedule::{self, Schedule};
+use api::unstructured::{at, flag, number, set, text};
+use api::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::sync::{Arc, LazyLock};
 use store::view::View;
@@ -27,7 +27,7 @@ const JOBS: &str = "jobs.batch";
 /// Keys are CronJobs.
 pub(crate) const CONTROLLER: Controller = Controller { name: "cron_job", keys, all, decide };
 
-fn keys(event: &Event, _view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
@@ -128,7 +128,7 @@ impl Turn<'_> {
             return self.tell_once("UnknownTimeZone", &format!("invalid timezone: {zone:?}: unknown time zone {zone}"));
         };
         let text_of = text(&self.value, "/spec/schedule").to_owned();
-        let schedule = match Schedule::parse(&text_of) {
+        let schedule = match CronSchedule::parse(&text_of) {
             Ok(schedule) => schedule.of(zone),
             Err(why) => {
                 return self.tell_once("UnparseableSchedule", &format!("unparseable schedule: {text_of:?} : {why}"));
@@ -184,13 +184,13 @@ impl Turn<'_> {
     }
 
     fn tell(&mut self, warning: bool, reason: &str, message: &str) {
-        let report = Report { component: "cronjob-controller", warning, reason, message };
-        self.writes.extend(reports::write(self.view, &self.value, report, self.now));
+        let report = KubernetesEvent { component: "cronjob-controller", warning, reason, message };
+        self.writes.extend(events::write(self.view, &self.value, report, self.now));
     }
 
     /// Says what stays so: once, and not again at every look.
     fn tell_once(&mut self, reason: &str, message: &str) {
-        let report = Report { component: "cronjob-controller", warning: true, reason, message };
+        let report = KubernetesEvent { component: "cronjob-controller", warning: true, reason, message };
         if self.view.get_key(&report.key(&self.value)).is_none() {
             self.tell(true, reason, message);
         }

@@ -1,53 +1,55 @@
 //! DaemonSet: one pod on each node that shall have one. It says to which node a pod goes and leaves the binding to the scheduler.
 //! It never touches pods that another controls.
-mod back_off;
-mod kind;
+mod backoff;
+mod labels;
 mod nodes;
-mod place;
-mod roll;
-mod rules;
+mod pods_per_node;
+mod rolling_update;
 mod status;
+mod strategy;
 mod template;
 
-use crate::controller::Controller;
-use crate::fields::{at, number, set, text};
+use crate::framework::controller::Controller;
+use crate::framework::controller_revisions::{self, History};
+use crate::framework::owner_references::{
+    adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
+};
+use crate::framework::pods::{Pod, free_name, from_template};
+use crate::framework::quota::room;
+use crate::framework::writes::{begin_deletion, create, replace, weight};
+use crate::framework::{events, failure_backoff, retry_rejected};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_DAEMONS, DRAFT_BYTES, QUOTA_RETRY_MILLIS, REPORTS_EACH};
-use crate::owners::{adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners};
-use crate::pods::{Pod, free_name, from_template};
-use crate::quota::room;
-use crate::revisions::{self, History};
-use crate::writes::{begin_deletion, create, replace, weight};
-use crate::{failures, readmission, reports};
 use api::command::Write;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::event_recorder::KubernetesEvent;
 use api::object::Object;
-use api::report::Report;
+use api::object::key::Key;
 use api::revision::Millis;
-use api::selector::Labels;
-use kind::{COMPONENT, HASH, KEEPER, KIND, RESOURCE};
-use place::Plan;
-use rules::Rules;
+use api::selector::LabelSelector;
+use api::unstructured::{at, number, set, text};
+use api::watch_event::{EventType, WatchEvent};
+use labels::{COMPONENT, HASH, KEEPER, KIND, RESOURCE};
+use pods_per_node::Plan;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::view::View;
+use strategy::Rules;
 
 /// Keys are DaemonSets, and pods without a controller, for which one is sought.
 pub(crate) const CONTROLLER: Controller = Controller { name: "daemon_set", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let states = [Some(object), event.before.as_ref()].into_iter().flatten();
     let controllers = states.filter_map(|one| controller_key(one, KIND, RESOURCE));
     let mut keys: Vec<Key> = match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
         "pods" => {
-            let orphan = (event.act != Act::Deleted && sought(view, object)).then(|| object.key.clone());
+            let orphan = (event.act != EventType::Deleted && sought(view, object)).then(|| object.key.clone());
             controllers.chain(orphan).collect()
         }
-        revisions::RESOURCE => controllers.chain(takers(view, object)).collect(),
+        controller_revisions::RESOURCE => controllers.chain(takers(view, object)).collect(),
         nodes::RESOURCE if view.list(RESOURCE, None).next().is_none() || !nodes::concerns(event) => Vec::new(),
         nodes::RESOURCE => view.list(RESOURCE, None).map(|set| set.key.clone()).collect(),
         // There may be room now for what a quota refused, and a way for what admission did.
@@ -55,7 +57,7 @@ fn keys(event: &Event, view: &View) -> Vec<Key> {
             view.list(RESOURCE, Some(&object.key.namespace)).filter(lacks).map(|set| set.key.clone()).collect()
         }
         _ => {
-            let mut keys = readmission::keys(event, view, RESOURCE);
+            let mut keys = retry_rejected::keys(event, view, RESOURCE);
             keys.retain(|key| view.get_key(key).is_some_and(|set| lacks(&set)));
             keys
         }
@@ -68,7 +70,7 @@ fn keys(event: &Event, view: &View) -> Vec<Key> {
 /// The sets that may take up a revision that nobody controls.
 fn takers<'a>(view: &'a View, revision: &'a Object) -> impl Iterator<Item = Key> + 'a {
     let sets = view.list(RESOURCE, Some(&revision.key.namespace)).filter(|_| adoptable(revision));
-    let takes = |set: &&Arc<Object>| kind::selector(&set.value()).is_some_and(|it| it.matches(&revision.facet));
+    let takes = |set: &&Arc<Object>| labels::selector(&set.value()).is_some_and(|it| it.matches(&revision.facet));
     sets.filter(takes).map(|set| set.key.clone())
 }
 
@@ -101,8 +103,8 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     }
     let value = object.value();
     // What it makes must be its own, or it would make more for ever.
-    let own = |selector: &Labels| selector.matches_map(at(&value, "/spec/template/metadata/labels"));
-    let Some(selector) = kind::selector(&value).filter(own) else { return Decision::idle() };
+    let own = |selector: &LabelSelector| selector.matches_map(at(&value, "/spec/template/metadata/labels"));
+    let Some(selector) = labels::selector(&value).filter(own) else { return Decision::idle() };
     Turn {
         view,
         object,
@@ -121,7 +123,8 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
 /// A pod that lost its controller, or never had one, goes to the oldest set that selects it.
 fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
     let sets = view.list(RESOURCE, Some(&pod.key.namespace)).filter(|set| set.facet.deleting.is_none());
-    let takes = |set: &&Arc<Object>| kind::selector(&set.value()).is_some_and(|selector| selector.matches(&pod.facet));
+    let takes =
+        |set: &&Arc<Object>| labels::selector(&set.value()).is_some_and(|selector| selector.matches(&pod.facet));
     let oldest = sets.filter(takes).min_by_key(|set| (set.created, set.key.clone()));
     let Some(set) = oldest.filter(|_| adoptable(pod)) else { return Decision::idle() };
     let write = replace(pod, &with_owner(pod, owner(set)));
@@ -138,7 +141,7 @@ struct Turn<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
-    selector: Labels,
+    selector: LabelSelector,
     now: Millis,
     writes: Vec<Write>,
     /// What is written already: one command writes a key once.
@@ -176,14 +179,14 @@ impl Turn<'_> {
         let rules = Rules::read(&self.value, history.update_hash(), self.now);
         let template = template::complete(&self.value, &rules.hash);
         let nodes = nodes::gather(self.view, &template, &pods);
-        let mut plan = place::plan(&nodes, &rules);
+        let mut plan = pods_per_node::plan(&nodes, &rules);
         let wake = plan.wake;
         if plan.is_empty() && self.written.is_empty() && rules.rolls() {
-            plan = roll::plan(&nodes, &rules);
+            plan = rolling_update::plan(&nodes, &rules);
         }
         self.delete(&plan);
         self.make(&plan, &template);
-        let live = pods.iter().filter_map(|pod| history.named(kind::hash(&pod.object))).map(str::to_owned).collect();
+        let live = pods.iter().filter_map(|pod| history.named(labels::hash(&pod.object))).map(str::to_owned).collect();
         let writes = history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
         writes.into_iter().for_each(|write| _ = self.put(Some(write)));
         let mut value = self.value.clone();
@@ -221,7 +224,7 @@ impl Turn<'_> {
     fn rename(&mut self, pods: &[Pod], history: &History) {
         let aliases = history.aliases();
         for pod in pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
-            if !self.full() && aliases.contains(kind::hash(&pod.object)) {
+            if !self.full() && aliases.contains(labels::hash(&pod.object)) {
                 let mut value = pod.object.value();
                 set(&mut value, &["metadata", "labels", HASH], history.update_hash());
                 self.put(replace(&pod.object, &value));
@@ -269,7 +272,7 @@ impl Turn<'_> {
                 break;
             }
             let mut template = template::bound_for(template, node);
-            failures::note(&mut template, *failures);
+            failure_backoff::note(&mut template, *failures);
             let mut name = free_name(view, "pods", namespace, &stem, self.object.uid, &mut number);
             while names.contains(&name) {
                 name = free_name(view, "pods", namespace, &stem, self.object.uid, &mut number);
@@ -305,7 +308,7 @@ impl Turn<'_> {
     fn refuse(&mut self, why: &str, millis: u64) {
         self.retry_at = Some(Millis(self.now.0.saturating_add(millis)));
         let message = format!("Error creating: {why}");
-        let report = Report { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
+        let report = KubernetesEvent { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
         if self.view.get_key(&report.key(&self.value)).is_none() {
             self.tell(true, "FailedCreate", &message);
         }
@@ -322,8 +325,8 @@ impl Turn<'_> {
     }
 
     fn tell(&mut self, warning: bool, reason: &str, message: &str) {
-        let report = Report { component: COMPONENT, warning, reason, message };
-        let write = reports::write(self.view, &self.value, report, self.now);
+        let report = KubernetesEvent { component: COMPONENT, warning, reason, message };
+        let write = events::write(self.view, &self.value, report, self.now);
         self.put(write);
     }
 }

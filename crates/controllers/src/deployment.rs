@@ -3,21 +3,23 @@ mod history;
 mod rollout;
 mod status;
 
-use crate::controller::Controller;
-use crate::fields::{annotation, at, bump_generation, flag, number, set};
+use crate::framework::controller::Controller;
+use crate::framework::owner_references::{
+    controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
+};
+use crate::framework::pods::Pod;
+use crate::framework::writes::{begin_deletion, create, replace};
+use crate::framework::{events, selectors};
 use crate::limits::REVISION_HISTORY;
-use crate::owners::{controlled, controller_key, controller_reference, orphans, with_owner, without_owners};
-use crate::pods::Pod;
-use crate::writes::{begin_deletion, create, replace};
-use crate::{reports, selectors};
 use api::command::Write;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::event_recorder::KubernetesEvent;
 use api::object::Object;
-use api::report::Report;
+use api::object::key::Key;
 use api::revision::Millis;
-use api::selector::Labels;
+use api::selector::LabelSelector;
+use api::unstructured::{annotation, at, bump_generation, flag, number, set};
+use api::watch_event::{EventType, WatchEvent};
 use rollout::{Plan, Set};
 use serde_json::Value;
 use status::{Counts, Newest, complete, put_status};
@@ -29,7 +31,7 @@ const SETS: &str = "replicasets.apps";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "deployment", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let states = [Some(object), event.before.as_ref()].into_iter().flatten();
     let mut keys: Vec<Key> = match &*object.key.resource {
@@ -37,7 +39,7 @@ fn keys(event: &Event, view: &View) -> Vec<Key> {
         SETS if object.facet.controller().is_none() => claimants(view, object),
         SETS => states.filter_map(|set| controller_key(set, "Deployment", RESOURCE)).collect(),
         // Recreate waits until the old pods are gone.
-        "pods" if event.act == Act::Deleted => {
+        "pods" if event.act == EventType::Deleted => {
             let set = controller_key(object, "ReplicaSet", SETS).and_then(|key| view.get_key(&key).cloned());
             set.and_then(|set| controller_key(&set, "Deployment", RESOURCE)).into_iter().collect()
         }
@@ -66,13 +68,14 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     let value = object.value();
     let Some(selector) = selectors::read(at(&value, "/spec/selector")) else { return Decision::idle() };
     let plan = Plan::read(&value);
-    let mut turn = Turn { view, object, value, plan, now, sets: Vec::new(), writes: Vec::new(), note: String::new() };
+    let mut turn =
+        Reconcile { view, object, value, plan, now, sets: Vec::new(), writes: Vec::new(), note: String::new() };
     turn.claim(&selector);
     turn.decide()
 }
 
 /// One decision about one Deployment.
-struct Turn<'a> {
+struct Reconcile<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
@@ -105,9 +108,9 @@ impl Owned {
     }
 }
 
-impl Turn<'_> {
+impl Reconcile<'_> {
     /// Gathers its ReplicaSets, adopts those that match and have no controller, lets go of those that no longer match.
-    fn claim(&mut self, selector: &Labels) {
+    fn claim(&mut self, selector: &LabelSelector) {
         for set in controlled(self.view, SETS, self.object) {
             if selector.matches(&set.facet) {
                 self.sets.push(Owned::new(set, set.value()));
@@ -264,7 +267,7 @@ impl Turn<'_> {
         let was = number(&set.value, "/spec/replicas").unwrap_or(1);
         let wanted = set.numbers.wanted;
         if wanted != was {
-            crate::fields::set(&mut set.value, &["spec", "replicas"], wanted);
+            api::unstructured::set(&mut set.value, &["spec", "replicas"], wanted);
             bump_generation(&mut set.value);
         }
         if wanted != was || newest || (resize && wanted > 0) {
@@ -282,13 +285,13 @@ impl Turn<'_> {
     fn tell_scaled(&mut self, name: &str, was: i64, wanted: i64) {
         let way = if wanted >= was { "up" } else { "down" };
         let message = format!("Scaled {way} replica set {name} from {was} to {wanted}");
-        let report = Report {
+        let report = KubernetesEvent {
             component: "deployment-controller",
             warning: false,
             reason: "ScalingReplicaSet",
             message: &message,
         };
-        self.writes.extend(reports::write(self.view, &self.value, report, self.now));
+        self.writes.extend(events::write(self.view, &self.value, report, self.now));
     }
 
     /// Deletes the oldest empty ReplicaSets beyond the history limit.

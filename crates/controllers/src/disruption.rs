@@ -2,21 +2,21 @@
 //! eviction spends (apiserver), and nobody else takes pods away in its name.
 mod scale;
 
-use crate::conditions::{self, Wanted, put};
-use crate::controller::Controller;
-use crate::fields::{at, list, number, set, share, text, unset};
+use crate::framework::controller::Controller;
+use crate::framework::events;
+use crate::framework::pods::Pod;
+use crate::framework::writes::replace;
 use crate::limits::DISRUPTED_MILLIS;
-use crate::pods::Pod;
-use crate::reports;
-use crate::writes::replace;
 use api::command::Write;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::event_recorder::KubernetesEvent;
+use api::kinds::conditions::{self, StatusCondition, put};
 use api::object::Object;
-use api::report::Report;
+use api::object::key::Key;
 use api::revision::Millis;
-use api::selector::Labels;
+use api::selector::LabelSelector;
+use api::unstructured::{at, list, number, set, share, text, unset};
+use api::watch_event::{EventType, WatchEvent};
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use store::view::View;
@@ -25,7 +25,7 @@ const RESOURCE: &str = "poddisruptionbudgets.policy";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "disruption", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let budgets = || view.list(RESOURCE, Some(&object.key.namespace));
     match &*object.key.resource {
@@ -45,8 +45,8 @@ fn keys(event: &Event, view: &View) -> Vec<Key> {
     }
 }
 
-fn resized(event: &Event) -> bool {
-    event.act == Act::Deleted
+fn resized(event: &WatchEvent) -> bool {
+    event.act == EventType::Deleted
         || event.before.as_ref().is_none_or(|before| before.facet.generation != event.object.facet.generation)
 }
 
@@ -55,8 +55,8 @@ fn all(view: &View) -> Vec<Key> {
 }
 
 /// No selector selects nothing, an empty one all pods of the namespace.
-fn selector(budget: &Value) -> Labels {
-    Labels::of(at(budget, "/spec/selector")).unwrap_or_else(|_| Labels::of_map(&Value::Null))
+fn selector(budget: &Value) -> LabelSelector {
+    LabelSelector::of(at(budget, "/spec/selector")).unwrap_or_else(|_| LabelSelector::of_map(&Value::Null))
 }
 
 fn decide(view: &View, key: &Key, now: Millis) -> Decision {
@@ -148,9 +148,13 @@ impl Turn<'_> {
             }
             let (namespace, budget) = (&self.object.key.namespace, &self.object.key.name);
             let message = format!("Pod was expected by PDB {namespace}/{budget} to be deleted but it wasn't");
-            let report =
-                Report { component: "controllermanager", warning: true, reason: "NotDeleted", message: &message };
-            self.writes.extend(reports::write(self.view, &pod.object.value(), report, self.now));
+            let report = KubernetesEvent {
+                component: "controllermanager",
+                warning: true,
+                reason: "NotDeleted",
+                message: &message,
+            };
+            self.writes.extend(events::write(self.view, &pod.object.value(), report, self.now));
         }
         left
     }
@@ -180,7 +184,7 @@ impl Turn<'_> {
     /// The condition, which says whether a pod may be evicted now.
     fn say(&self, value: &mut Value, reason: &str, message: &str) {
         let status = if reason == "SufficientPods" { "True" } else { "False" };
-        put(value, Wanted { kind: "DisruptionAllowed", status, reason, message }, self.now, false);
+        put(value, StatusCondition { kind: "DisruptionAllowed", status, reason, message }, self.now, false);
         let observed = number(value, "/status/observedGeneration").unwrap_or(0);
         let mut conditions = list(value, "/status/conditions").to_vec();
         for condition in conditions.iter_mut().filter(|condition| text(condition, "/type") == "DisruptionAllowed") {
@@ -202,7 +206,7 @@ impl Turn<'_> {
             None if self.pods.is_empty() => (false, "NoPods", "No matching pods found"),
             None => return,
         };
-        let report = Report { component: "controllermanager", warning, reason, message };
-        self.writes.extend(reports::write(self.view, &self.value, report, self.now));
+        let report = KubernetesEvent { component: "controllermanager", warning, reason, message };
+        self.writes.extend(events::write(self.view, &self.value, report, self.now));
     }
 }

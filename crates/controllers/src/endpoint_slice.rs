@@ -1,21 +1,21 @@
 //! EndpointSlices of Services with selectors: which pods answer, on which ports. It never touches slices that another manages,
 //! nor Services without selectors.
-use crate::conditions::{find, is_true};
-use crate::controller::Controller;
-use crate::fields::{at, flag, list, number, text};
+use crate::framework::controller::Controller;
+use crate::framework::owner_references::{controlled, controller_key, controller_reference};
+use crate::framework::pods::free_name;
+use crate::framework::selectors::of_labels;
+use crate::framework::service_endpoints::target;
+use crate::framework::writes::{create, remove, replace};
 use crate::limits::SLICE_ENDPOINTS;
-use crate::owners::{controlled, controller_key, controller_reference};
-use crate::pods::free_name;
-use crate::selectors::of_labels;
-use crate::service_targets::target;
-use crate::writes::{create, remove, replace};
 use api::command::Write;
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
+use api::injected_bugs::{Bug, injected};
+use api::kinds::conditions::{find, is_true};
 use api::object::Object;
-use api::planted::{Bug, planted};
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{at, flag, list, number, text};
+use api::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const MANAGER: &str = "endpointslice-controller.k8s.io";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "endpoint_slice", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let states = || [Some(object), event.before.as_ref()].into_iter().flatten();
     match &*object.key.resource {
@@ -109,7 +109,7 @@ fn reconcile(
             let held = list(&slice.value(), "/endpoints")
                 .iter()
                 .filter_map(|old| {
-                    let gone = planted(Bug::KeepsGoneEndpoints).then(|| old.clone());
+                    let gone = injected(Bug::KeepsGoneEndpoints).then(|| old.clone());
                     left.remove(text(old, "/targetRef/uid")).or(gone)
                 })
                 .collect();

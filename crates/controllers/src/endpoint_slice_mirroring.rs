@@ -1,16 +1,16 @@
 //! Slices of Endpoints that somebody made by hand for a Service without a selector, so that nodes route to them (KEP-752). It never
 //! touches slices of other managers, nor mirrors what asks not to be.
-use crate::controller::Controller;
-use crate::fields::{at, list, number, text};
+use crate::framework::controller::Controller;
+use crate::framework::owner_references::{controlled, controller_key, controller_reference};
+use crate::framework::pods::free_name;
+use crate::framework::writes::{create, remove, replace};
 use crate::limits::ENDPOINTS_ADDRESSES;
-use crate::owners::{controlled, controller_key, controller_reference};
-use crate::pods::free_name;
-use crate::writes::{create, remove, replace};
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{at, list, number, text};
+use api::watch_event::WatchEvent;
 use core::net::IpAddr;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ const OWN: [&str; 2] =
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "endpoint_slice_mirroring", keys, all, decide };
 
-fn keys(event: &Event, _view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
         RESOURCE => vec![key.clone()],

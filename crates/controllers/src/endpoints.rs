@@ -1,19 +1,19 @@
 //! Endpoints of Services with selectors: what EndpointSlices say, as clients read it that know none. It leaves alone what belongs to
 //! Services without selectors, or to none.
-use crate::conditions::{find, is_true};
-use crate::controller::Controller;
-use crate::fields::{at, flag, list, set, text, unset};
+use crate::framework::controller::Controller;
+use crate::framework::owner_references::controller_key;
+use crate::framework::selectors::of_labels;
+use crate::framework::service_endpoints::target;
+use crate::framework::writes::{create, remove, replace};
 use crate::limits::ENDPOINTS_ADDRESSES;
-use crate::owners::controller_key;
-use crate::selectors::of_labels;
-use crate::service_targets::target;
-use crate::writes::{create, remove, replace};
 use api::command::Write;
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
+use api::kinds::conditions::{find, is_true};
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{at, flag, list, set, text, unset};
+use api::watch_event::WatchEvent;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 /// A key is that of the Service, there or gone.
 pub(crate) const CONTROLLER: Controller = Controller { name: "endpoints", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
         SERVICES => vec![object.key.clone()],

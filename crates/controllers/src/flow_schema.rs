@@ -1,23 +1,23 @@
 //! The condition `Dangling` of a FlowSchema: whether its priority level is there. It writes nothing else, and queues nothing.
-use crate::conditions::{Wanted, put};
-use crate::controller::Controller;
-use crate::fields::text;
-use crate::writes::replace;
+use crate::framework::controller::Controller;
+use crate::framework::writes::replace;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::flow::{LEVELS, SCHEMAS};
-use api::key::Key;
+use api::flow_control::{LEVELS, SCHEMAS};
+use api::kinds::conditions::{StatusCondition, put};
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::text;
+use api::watch_event::{EventType, WatchEvent};
 use store::view::View;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "flow_schema", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
-        SCHEMAS if event.act != Act::Deleted => vec![key.clone()],
+        SCHEMAS if event.act != EventType::Deleted => vec![key.clone()],
         // A level that comes or goes: few schemas there are, and whose it is their own text tells.
-        LEVELS if event.act != Act::Modified => all(view),
+        LEVELS if event.act != EventType::Modified => all(view),
         _ => Vec::new(),
     }
 }
@@ -35,7 +35,7 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
         if there { ("False", "Found", "and it exists") } else { ("True", "NotFound", "but there is no such object") };
     let message = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?} {end}");
     let mut after = before.clone();
-    put(&mut after, Wanted { kind: "Dangling", status, reason, message: &message }, now, false);
+    put(&mut after, StatusCondition { kind: "Dangling", status, reason, message: &message }, now, false);
     if before == after {
         return Decision::idle();
     }

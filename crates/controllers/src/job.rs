@@ -1,30 +1,30 @@
 //! Job: pods that run until they have succeeded often enough. A pod is counted, its finalizer taken from it and the count written in
 //! one atomic command, so that it is counted once whatever happens in between: Kubernetes needs two steps and a list of pods that are
 //! half counted (`status.uncountedTerminatedPods`), which is always empty here. It never counts a pod without that finalizer.
-mod back_off;
-mod end;
+mod backoff;
+mod backoff_limit_per_index;
+mod decide;
 mod failure_policy;
+mod finish;
 mod indexes;
-mod make;
-mod own;
-mod per_index;
-mod run;
+mod new_pod;
+mod pods;
+mod reconcile;
+mod running;
 mod spec;
 mod success_policy;
-mod turn;
-mod verdict;
 
-use crate::controller::Controller;
-use crate::owners::{adoptable, controller_key, controller_reference, with_owner};
-use crate::pods::Pod;
-use crate::readmission;
-use crate::writes::{drop_finalizer, replace};
+use crate::framework::controller::Controller;
+use crate::framework::owner_references::{adoptable, controller_key, controller_reference, with_owner};
+use crate::framework::pods::Pod;
+use crate::framework::retry_rejected;
+use crate::framework::writes::{drop_finalizer, replace};
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::Millis;
-use own::{TRACKING, tracked};
+use api::watch_event::{EventType, WatchEvent};
+use pods::{TRACKING, tracked};
 use std::sync::Arc;
 use store::view::View;
 
@@ -33,9 +33,9 @@ const RESOURCE: &str = "jobs.batch";
 /// Keys are Jobs, pods without a controller, and pods that are held for a Job that is gone.
 pub(crate) const CONTROLLER: Controller = Controller { name: "job", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
-    let gone = event.act == Act::Deleted;
+    let gone = event.act == EventType::Deleted;
     match &*object.key.resource {
         RESOURCE => {
             let mut keys = vec![object.key.clone()];
@@ -54,7 +54,7 @@ fn keys(event: &Event, view: &View) -> Vec<Key> {
             }
             keys
         }
-        _ => readmission::keys(event, view, RESOURCE),
+        _ => retry_rejected::keys(event, view, RESOURCE),
     }
 }
 
@@ -66,7 +66,7 @@ fn all(view: &View) -> Vec<Key> {
 fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     let Some(object) = view.get_key(key) else { return Decision::idle() };
     if &*key.resource != "pods" {
-        return verdict::decide(view, object, now);
+        return decide::decide(view, object, now);
     }
     if held(view, object) && tracked(object) {
         let write = drop_finalizer(object, TRACKING);
@@ -97,11 +97,11 @@ fn adopt(view: &View, pod: &Arc<Object>) -> Decision {
         return Decision::idle();
     }
     let jobs = view.list(RESOURCE, Some(&pod.key.namespace)).filter(|job| job.facet.deleting.is_none());
-    let takes = |job: &&Arc<Object>| verdict::takes(&job.value(), pod);
+    let takes = |job: &&Arc<Object>| decide::takes(&job.value(), pod);
     let Some(job) = jobs.filter(takes).min_by_key(|job| (job.created, job.key.clone())) else {
         return Decision::idle();
     };
     let mut value = with_owner(pod, controller_reference("batch/v1", "Job", job));
-    own::track(&mut value);
+    pods::track(&mut value);
     Decision::one(replace(pod, &value).into_iter().collect(), format!("adopted by {}", job.key.name))
 }

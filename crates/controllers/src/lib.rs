@@ -1,64 +1,50 @@
 //! Every decision but where a pod goes: pure functions from a view to writes, a kind a file. No clock, no random, no I/O, no memory
 //! between decisions: what a decider must know stands in the view or is an argument.
-mod bodies;
 mod bootstrap;
 mod certificate_cleaner;
 mod cluster_dns;
-mod cluster_role;
-mod conditions;
-pub mod controller;
+mod cluster_role_aggregation;
 mod cron_job;
+mod custom_resource_definition;
 mod daemon_set;
-mod definition;
 mod deployment;
 mod disruption;
 mod endpoint_slice;
 mod endpoint_slice_mirroring;
 mod endpoints;
-mod event_retention;
-mod failures;
-mod fields;
+mod event_ttl;
 mod flow_schema;
-mod garbage;
+pub mod framework;
+mod garbage_collector;
 mod job;
-mod kinds;
 pub mod limits;
 mod namespace;
 mod node_ipam;
 mod node_lease;
 mod node_lifecycle;
-mod owners;
 mod pod_gc;
-mod pods;
-mod quota;
-mod readmission;
 mod replica_set;
-mod reports;
 mod resource_quota;
-mod revisions;
-mod selectors;
 mod service_account;
-mod service_targets;
+mod service_account_token_secret;
 mod stateful_set;
 mod storage_protection;
 mod token_cleaner;
-mod token_secrets;
-mod writes;
 
-use controller::Controller;
+use framework::controller::Controller;
 
 /// All controllers, in the order in which a new leader asks them.
 #[must_use]
 pub fn all() -> &'static [Controller] {
     &[
         bootstrap::CONTROLLER,
-        cluster_role::CONTROLLER,
+        cluster_role_aggregation::CONTROLLER,
         service_account::CONTROLLER,
-        token_secrets::CONTROLLER,
+        service_account_token_secret::CONTROLLER,
         namespace::CONTROLLER,
-        definition::CONTROLLER,
+        custom_resource_definition::CONTROLLER,
         flow_schema::CONTROLLER,
-        garbage::CONTROLLER,
+        garbage_collector::CONTROLLER,
         node_ipam::CONTROLLER,
         node_lifecycle::CONTROLLER,
         node_lease::CONTROLLER,
@@ -79,6 +65,6 @@ pub fn all() -> &'static [Controller] {
         resource_quota::CONTROLLER,
         certificate_cleaner::CONTROLLER,
         token_cleaner::CONTROLLER,
-        event_retention::CONTROLLER,
+        event_ttl::CONTROLLER,
     ]
 }

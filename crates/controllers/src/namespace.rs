@@ -1,16 +1,16 @@
 //! The end of a namespace: its content deleted, pods first (KEP-5080), then the namespace itself; and what came too late into one that is
 //! gone. It never touches one that is not ending.
-use crate::conditions::{Wanted, put};
-use crate::controller::Controller;
-use crate::fields::{list, set, unset};
+use crate::framework::controller::Controller;
+use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{LATE_MILLIS, SWEEP_DRAFTS};
-use crate::writes::{batch, begin_deletion, remove, replace};
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::injected_bugs::{Bug, injected};
+use api::kinds::conditions::{StatusCondition, put};
 use api::object::Object;
-use api::planted::{Bug, planted};
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{list, set, unset};
+use api::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,17 +31,18 @@ const NEVER_FAIL: [(&str, &str, &str); 3] = [
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "namespace", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     let name = if &*key.resource == RESOURCE { &key.name } else { &key.namespace };
     if name.is_empty() {
         return Vec::new();
     }
     // What goes from, or comes into, a namespace that ends may be the last of it.
-    let matters =
-        &*key.resource == RESOURCE || matches!(event.act, Act::Added | Act::Deleted) || !event.object.facet.finalizers;
+    let matters = &*key.resource == RESOURCE
+        || matches!(event.act, EventType::Added | EventType::Deleted)
+        || !event.object.facet.finalizers;
     let concerned = match view.get(RESOURCE, "", name) {
-        None => event.act != Act::Deleted || &*key.resource == RESOURCE,
+        None => event.act != EventType::Deleted || &*key.resource == RESOURCE,
         Some(namespace) => matters && namespace.facet.deleting.is_some(),
     };
     if concerned { vec![Key::new(RESOURCE, "", name)] } else { Vec::new() }
@@ -63,7 +64,7 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     let name = &*object.key.name;
     let mut left: Vec<(&str, usize)> =
         view.resources().map(|resource| (resource, view.count(resource, Some(name)))).collect();
-    left.retain(|(resource, count)| *count > 0 && (!planted(Bug::EndsNamespaceEarly) || *resource == "pods"));
+    left.retain(|(resource, count)| *count > 0 && (!injected(Bug::EndsNamespaceEarly) || *resource == "pods"));
     if left.is_empty() {
         return finish(object);
     }
@@ -116,12 +117,16 @@ fn finish(object: &Arc<Object>) -> Decision {
 fn report(view: &View, namespace: &mut Value, name: &str, left: &[(&str, usize)], now: Millis) {
     set(namespace, &["status", "phase"], "Terminating");
     for (kind, reason, message) in NEVER_FAIL {
-        put(namespace, Wanted { kind, status: "False", reason, message }, now, false);
+        put(namespace, StatusCondition { kind, status: "False", reason, message }, now, false);
     }
     let kinds: Vec<String> = left.iter().map(|(resource, _)| format!("{resource} has resource instances")).collect();
     let message = format!("Some resources are remaining: {}", kinds.join(", "));
-    let remaining =
-        Wanted { kind: "NamespaceContentRemaining", status: "True", reason: "SomeResourcesRemain", message: &message };
+    let remaining = StatusCondition {
+        kind: "NamespaceContentRemaining",
+        status: "True",
+        reason: "SomeResourcesRemain",
+        message: &message,
+    };
     put(namespace, remaining, now, false);
     let mut held: Vec<String> = Vec::new();
     for object in
@@ -136,13 +141,13 @@ fn report(view: &View, namespace: &mut Value, name: &str, left: &[(&str, usize)]
     held.sort();
     let message = format!("Some content in the namespace has finalizers remaining: {}", held.join(", "));
     let finalizers = match held.is_empty() {
-        true => Wanted {
+        true => StatusCondition {
             kind: "NamespaceFinalizersRemaining",
             status: "False",
             reason: "ContentHasNoFinalizers",
             message: "All content-preserving finalizers finished",
         },
-        false => Wanted {
+        false => StatusCondition {
             kind: "NamespaceFinalizersRemaining",
             status: "True",
             reason: "SomeFinalizersRemain",

@@ -1,13 +1,13 @@
 //! Which addresses the pods of a node get: a /24 each, the lowest that is free from 10.244.0.0 to 10.255.255.255. One key for all nodes, so none
 //! is given twice.
-use crate::controller::Controller;
-use crate::fields::{list, set, text};
-use crate::writes::replace;
+use crate::framework::controller::Controller;
+use crate::framework::writes::replace;
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
-use api::planted::{Bug, planted};
+use api::injected_bugs::{Bug, injected};
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{list, set, text};
+use api::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use store::view::View;
@@ -18,9 +18,9 @@ const SECOND: std::ops::RangeInclusive<u8> = 244..=255;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_ipam", keys, all, decide };
 
-fn keys(event: &Event, _view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     // A node keeps its range for life: only one that is new, or free again for one that waits, matters.
-    let matters = &*event.object.key.resource == RESOURCE && event.act != api::event::Act::Modified;
+    let matters = &*event.object.key.resource == RESOURCE && event.act != api::watch_event::EventType::Modified;
     if matters { all(_view) } else { Vec::new() }
 }
 
@@ -33,7 +33,7 @@ fn decide(view: &View, _key: &Key, _now: Millis) -> Decision {
     let taken: BTreeSet<&str> = nodes.iter().flat_map(|(_, node)| ranges(node)).collect();
     let mut free = SECOND
         .flat_map(|second| (0..=255).map(move |third| format!("10.{second}.{third}.0/24")))
-        .filter(|range| planted(Bug::GivesRangesTwice) || !taken.contains(range.as_str()));
+        .filter(|range| injected(Bug::GivesRangesTwice) || !taken.contains(range.as_str()));
     let mut decision = Decision::default();
     for (object, node) in
         nodes.iter().filter(|(object, node)| object.facet.deleting.is_none() && ranges(node).next().is_none())

@@ -1,11 +1,11 @@
 //! The Lease of each node, where stock tools look for it. It says who holds it, and no times: a node's liveness is its session, which
 //! stays out of the log. A `renewTime` that stands still would tell every reader that the node is dead.
-use crate::controller::Controller;
-use crate::writes::create;
+use crate::framework::controller::Controller;
+use crate::framework::writes::create;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::watch_event::{EventType, WatchEvent};
 use serde_json::json;
 use store::view::View;
 
@@ -15,12 +15,12 @@ const NAMESPACE: &str = "kube-node-lease";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_lease", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match (&*key.resource, event.act) {
-        (NODES, Act::Added) => vec![key.clone()],
-        (LEASES, Act::Deleted) if &*key.namespace == NAMESPACE => vec![Key::new(NODES, "", &key.name)],
-        ("namespaces", Act::Added) if &*key.name == NAMESPACE => all(view),
+        (NODES, EventType::Added) => vec![key.clone()],
+        (LEASES, EventType::Deleted) if &*key.namespace == NAMESPACE => vec![Key::new(NODES, "", &key.name)],
+        ("namespaces", EventType::Added) if &*key.name == NAMESPACE => all(view),
         _ => Vec::new(),
     }
 }

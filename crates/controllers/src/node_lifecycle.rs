@@ -1,18 +1,18 @@
 //! What follows from a node's conditions: taints, pods no longer counted as ready, and eviction when a taint outlasts a pod's patience.
 //! It never decides whether a node is alive: that is observed elsewhere and stands in its conditions.
-use crate::conditions::{Wanted, disrupt, find, is_true, put};
-use crate::controller::Controller;
-use crate::fields::{flag, list, number, set, text, unset};
+use crate::framework::controller::Controller;
+use crate::framework::events;
+use crate::framework::writes::{begin_deletion_as, replace};
 use crate::limits::{EVICTION_SECONDS, HELD_EVICTION_MILLIS};
-use crate::reports;
-use crate::writes::{begin_deletion_as, replace};
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::event_recorder::KubernetesEvent;
+use api::injected_bugs::{Bug, injected};
+use api::kinds::conditions::{StatusCondition, disrupt, find, is_true, put};
 use api::object::Object;
-use api::planted::{Bug, planted};
-use api::report::Report;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{flag, list, number, set, text, unset};
+use api::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
@@ -34,12 +34,12 @@ const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_lifecycle", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let node = |pod: &Object| pod.facet.field("spec.nodeName").unwrap_or("").to_owned();
     match &*object.key.resource {
-        RESOURCE if event.act != Act::Deleted => vec![object.key.clone()],
-        "pods" if event.act != Act::Deleted => {
+        RESOURCE if event.act != EventType::Deleted => vec![object.key.clone()],
+        "pods" if event.act != EventType::Deleted => {
             // Only a pod that is new on its node can meet a taint that the node's own key does not know of.
             let name = node(object);
             let new = event.before.as_ref().is_none_or(|before| node(before) != name);
@@ -65,8 +65,9 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     let has = |key: &str| list(&node, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
     if [NOT_READY, UNREACHABLE].iter().any(|key| has(key)) && ![NOT_READY, UNREACHABLE].iter().any(|key| had(key)) {
         let message = format!("Node {} status is now: NodeNotReady", object.key.name);
-        let report = Report { component: "node-controller", warning: false, reason: NODE_NOT_READY, message: &message };
-        writes.extend(reports::write(view, &node, report, now));
+        let report =
+            KubernetesEvent { component: "node-controller", warning: false, reason: NODE_NOT_READY, message: &message };
+        writes.extend(events::write(view, &node, report, now));
     }
     decision.push(writes, "taints");
     let pods: Vec<&Arc<Object>> = view.list_by_field("pods", "spec.nodeName", &object.key.name).collect();
@@ -119,7 +120,7 @@ fn put_taints(node: &mut Value, now: Millis) {
     };
     let mut taints = list(node, "/spec/taints").to_vec();
     taints.retain(|taint| {
-        planted(Bug::KeepsTaints) || !ours(taint) || wanted.iter().any(|(key, effect)| is(taint, key, effect))
+        injected(Bug::KeepsTaints) || !ours(taint) || wanted.iter().any(|(key, effect)| is(taint, key, effect))
     });
     for (key, effect) in wanted {
         if !taints.iter().any(|taint| is(taint, key, effect)) {
@@ -171,7 +172,7 @@ fn may_evict(view: &View, taints: &[&Value]) -> bool {
 
 fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &mut Decision) {
     let message = format!("Marking for deletion Pod {}/{}", pod.key.namespace, pod.key.name);
-    let report = Report {
+    let report = KubernetesEvent {
         component: "taint-eviction-controller",
         warning: false,
         reason: "TaintManagerEviction",
@@ -179,7 +180,7 @@ fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &
     };
     let mut disrupted = value.clone();
     disrupt(&mut disrupted, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint", now);
-    let writes = begin_deletion_as(pod, disrupted, now).into_iter().chain(reports::write(view, value, report, now));
+    let writes = begin_deletion_as(pod, disrupted, now).into_iter().chain(events::write(view, value, report, now));
     decision.push(writes.collect(), "its node's taint outlasted its patience");
 }
 
@@ -188,15 +189,19 @@ fn mark_ready(view: &View, pod: &Arc<Object>, mut value: Value, answers: bool, n
     let mut event = None;
     let marked = find(&value, "Ready").is_some_and(|ready| text(ready, "/reason") == NODE_NOT_READY);
     if !answers && is_true(&value, "Ready") {
-        let wanted =
-            Wanted { kind: "Ready", status: "False", reason: NODE_NOT_READY, message: "its node does not answer" };
+        let wanted = StatusCondition {
+            kind: "Ready",
+            status: "False",
+            reason: NODE_NOT_READY,
+            message: "its node does not answer",
+        };
         put(&mut value, wanted, now, false);
         let message = "Node is not ready";
-        let report = Report { component: "node-controller", warning: true, reason: NODE_NOT_READY, message };
-        event = reports::write(view, &value, report, now);
+        let report = KubernetesEvent { component: "node-controller", warning: true, reason: NODE_NOT_READY, message };
+        event = events::write(view, &value, report, now);
     } else if answers && marked {
         let status = if is_true(&value, "ContainersReady") { "True" } else { "False" };
-        put(&mut value, Wanted { kind: "Ready", status, reason: "", message: "" }, now, false);
+        put(&mut value, StatusCondition { kind: "Ready", status, reason: "", message: "" }, now, false);
     } else {
         return;
     }

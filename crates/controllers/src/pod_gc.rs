@@ -1,15 +1,15 @@
 //! Pods that nobody else will take away: on nodes that are gone, deleted before they had a node, and finished ones beyond a limit. One that
 //! is being deleted on a node that does not answer stays, for it may still run there, unless an operator has said that it does not.
-use crate::conditions::{disrupt, is_true};
-use crate::controller::Controller;
-use crate::fields::{list, set, text};
+use crate::framework::controller::Controller;
+use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{FINISHED_PODS_KEPT, GONE_NODE_MILLIS, SWEEP_DRAFTS};
-use crate::writes::{batch, begin_deletion, remove, replace};
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::kinds::conditions::{disrupt, is_true};
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{list, set, text};
+use api::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
 use store::view::View;
 
@@ -47,13 +47,13 @@ fn out_of_service(node: &Object) -> bool {
     list(&value, "/spec/taints").iter().any(|taint| text(taint, "/key") == OUT_OF_SERVICE) && !is_true(&value, "Ready")
 }
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        "nodes" if event.act == Act::Deleted || out_of_service(object) => {
+        "nodes" if event.act == EventType::Deleted || out_of_service(object) => {
             view.list_by_field(RESOURCE, "spec.nodeName", &object.key.name).map(|pod| pod.key.clone()).collect()
         }
-        RESOURCE if event.act != Act::Deleted => {
+        RESOURCE if event.act != EventType::Deleted => {
             let mut keys = Vec::new();
             if stranded(view, object) {
                 keys.push(object.key.clone());

@@ -1,23 +1,25 @@
 //! ReplicaSet, and the older ReplicationController: as many pods as it says, made, adopted, released and deleted. It never touches pods
 //! that another controls.
-use crate::conditions::{self, Wanted, put};
-use crate::controller::Controller;
-use crate::fields::{at, list, number, set, unset};
+use crate::framework::controller::Controller;
+use crate::framework::owner_references::{
+    adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
+};
+use crate::framework::pods::{Pod, free_name, from_template};
+use crate::framework::quota::room;
+use crate::framework::writes::{begin_deletion, create, replace, weight};
+use crate::framework::{events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{BURST_PODS, DRAFT_BYTES, REPORTS_EACH};
-use crate::owners::{adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners};
-use crate::pods::{Pod, free_name, from_template};
-use crate::quota::room;
-use crate::writes::{begin_deletion, create, replace, weight};
-use crate::{failures, readmission, reports, selectors};
 use api::command::Write;
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
+use api::event_recorder::KubernetesEvent;
+use api::injected_bugs::{Bug, injected};
+use api::kinds::conditions::{self, StatusCondition, put};
 use api::object::Object;
-use api::planted::{Bug, planted};
-use api::report::Report;
+use api::object::key::Key;
 use api::revision::Millis;
-use api::selector::Labels;
+use api::selector::LabelSelector;
+use api::unstructured::{at, list, number, set, unset};
+use api::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +32,7 @@ struct Sets {
     api_version: &'static str,
     /// Who tells of it.
     component: &'static str,
-    selector: fn(&Value) -> Option<Labels>,
+    selector: fn(&Value) -> Option<LabelSelector>,
 }
 
 static REPLICA_SETS: Sets = Sets {
@@ -69,7 +71,7 @@ pub(crate) const REPLICATION_CONTROLLER: Controller = Controller {
 };
 
 impl Sets {
-    fn keys(&self, event: &Event, view: &View) -> Vec<Key> {
+    fn keys(&self, event: &WatchEvent, view: &View) -> Vec<Key> {
         let object = &event.object;
         match &*object.key.resource {
             own if own == self.resource => vec![object.key.clone()],
@@ -78,7 +80,7 @@ impl Sets {
                 let sets = states.into_iter().flatten().filter_map(|pod| controller_key(pod, self.kind, self.resource));
                 let mut keys: Vec<Key> = sets.collect();
                 keys.dedup();
-                if event.act != api::event::Act::Deleted && self.sought(view, object) {
+                if event.act != api::watch_event::EventType::Deleted && self.sought(view, object) {
                     keys.push(object.key.clone());
                 }
                 keys
@@ -89,7 +91,7 @@ impl Sets {
                 sets.filter(|set| failed(set)).map(|set| set.key.clone()).collect()
             }
             _ => {
-                let mut keys = readmission::keys(event, view, self.resource);
+                let mut keys = retry_rejected::keys(event, view, self.resource);
                 keys.retain(|key| view.get_key(key).is_some_and(failed));
                 keys
             }
@@ -149,7 +151,7 @@ struct Turn<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
-    selector: Labels,
+    selector: LabelSelector,
     now: Millis,
     writes: Vec<Write>,
     /// About how many bytes `writes` take.
@@ -192,10 +194,15 @@ impl Turn<'_> {
                 return Decision::one(self.writes, "adopts pods, some first");
             }
         }
-        let counts = |pod: &Pod| pod.active() && !(planted(Bug::CountsBoundOnly) && pod.node.is_empty());
+        let counts = |pod: &Pod| pod.active() && !(injected(Bug::CountsBoundOnly) && pod.node.is_empty());
         let failed = pods.iter().filter(|pod| pod.phase == "Failed");
         let last = failed
-            .map(|pod| (failures::due(pod, failures::before(pod, self.now)), failures::before(pod, self.now)))
+            .map(|pod| {
+                (
+                    failure_backoff::due(pod, failure_backoff::before(pod, self.now)),
+                    failure_backoff::before(pod, self.now),
+                )
+            })
             .max();
         // All that fail at once count as one failure.
         let failures = last.map_or(0, |(_, before)| before.saturating_add(1));
@@ -242,7 +249,7 @@ impl Turn<'_> {
         }
         let stem = format!("{}-", self.object.key.name);
         let mut template = at(&self.value, "/spec/template").clone();
-        failures::note(&mut template, failures);
+        failure_backoff::note(&mut template, failures);
         let mut names = Vec::with_capacity(count);
         let mut number = 0;
         let mut count = count;
@@ -291,12 +298,16 @@ impl Turn<'_> {
             return;
         };
         let known = conditions::find(value, FAILED).is_some_and(|known| known["message"] == message.as_str());
-        put(value, Wanted { kind: FAILED, status: "True", reason: "FailedCreate", message }, self.now, false);
+        put(value, StatusCondition { kind: FAILED, status: "True", reason: "FailedCreate", message }, self.now, false);
         if !known {
             let message = format!("Error creating: {message}");
-            let report =
-                Report { component: self.sets.component, warning: true, reason: "FailedCreate", message: &message };
-            self.writes.extend(reports::write(self.view, &self.value, report, self.now));
+            let report = KubernetesEvent {
+                component: self.sets.component,
+                warning: true,
+                reason: "FailedCreate",
+                message: &message,
+            };
+            self.writes.extend(events::write(self.view, &self.value, report, self.now));
         }
     }
 
@@ -321,8 +332,8 @@ impl Turn<'_> {
             many => vec![format!("{what}s: {} ({}, ...)", many.len(), many[0])],
         };
         for message in messages {
-            let report = Report { component: self.sets.component, warning: false, reason, message: &message };
-            self.writes.extend(reports::write(self.view, &self.value, report, self.now));
+            let report = KubernetesEvent { component: self.sets.component, warning: false, reason, message: &message };
+            self.writes.extend(events::write(self.view, &self.value, report, self.now));
         }
     }
 

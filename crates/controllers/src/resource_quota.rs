@@ -1,25 +1,25 @@
 //! ResourceQuota: what is used, counted from what is there. Whoever makes something has charged it already; this gives back what has gone,
 //! and counts what a new or changed quota is about. Like every charge it is written under the quota's revision.
-use crate::controller::Controller;
-use crate::writes::replace;
+use crate::framework::controller::Controller;
+use crate::framework::writes::replace;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::object::key::Key;
 use api::quota::{Quota, RESOURCE, put};
 use api::revision::Millis;
+use api::watch_event::{EventType, WatchEvent};
 use store::view::View;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "resource_quota", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
-    if &*key.resource == RESOURCE && event.act != Act::Deleted {
-        let others = if event.act == Act::Added { counting(view, key) } else { Vec::new() };
+    if &*key.resource == RESOURCE && event.act != EventType::Deleted {
+        let others = if event.act == EventType::Added { counting(view, key) } else { Vec::new() };
         return others.into_iter().chain([key.clone()]).collect();
     }
     // What is counted by number alone changes nothing while it is there.
     let looks = matches!(&*key.resource, "pods" | "services" | "persistentvolumeclaims");
-    if key.namespace.is_empty() || (event.act == Act::Modified && !looks) {
+    if key.namespace.is_empty() || (event.act == EventType::Modified && !looks) {
         return Vec::new();
     }
     counting(view, key)

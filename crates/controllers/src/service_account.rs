@@ -1,14 +1,14 @@
 //! What each namespace has: the ServiceAccount `default` and the ConfigMap `kube-root-ca.crt`. They are born with it; here they are made
 //! again where somebody took them away, and the certificate's text, from the ConfigMap `kube-system/cluster-ca`, is kept the same.
-use crate::controller::Controller;
-use crate::fields::{set, text};
-use crate::writes::{create, replace};
+use crate::framework::controller::Controller;
+use crate::framework::writes::{create, replace};
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
+use api::kinds::core::service_account::{AUTHORITY, DEFAULT, ROOT_CA, default_account, root_ca};
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::Millis;
-use api::service_account::{AUTHORITY, DEFAULT, ROOT_CA, default_account, root_ca};
+use api::unstructured::{set, text};
+use api::watch_event::WatchEvent;
 use serde_json::json;
 use std::sync::Arc;
 use store::view::View;
@@ -17,7 +17,7 @@ const RESOURCE: &str = "namespaces";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "service_account", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     let of_namespace = |name: &str| vec![Key::new(RESOURCE, "", name)];
     match (&*key.resource, &*key.name) {

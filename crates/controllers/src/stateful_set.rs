@@ -5,23 +5,25 @@ mod failed;
 mod identity;
 mod status;
 
-use crate::controller::Controller;
-use crate::fields::{at, number, text};
+use crate::framework::controller::Controller;
+use crate::framework::controller_revisions::{self, History};
+use crate::framework::owner_references::{
+    adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
+};
+use crate::framework::pods::Pod;
+use crate::framework::writes::{begin_deletion, create, remove, replace, weight};
+use crate::framework::{events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, DRAFT_BYTES};
-use crate::owners::{adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners};
-use crate::pods::Pod;
-use crate::revisions::{self, History};
-use crate::writes::{begin_deletion, create, remove, replace, weight};
-use crate::{failures, readmission, reports, selectors};
 use api::command::Write;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
+use api::event_recorder::KubernetesEvent;
+use api::injected_bugs::{Bug, injected};
 use api::object::Object;
-use api::planted::{Bug, planted};
-use api::report::Report;
+use api::object::key::Key;
 use api::revision::Millis;
-use api::selector::Labels;
+use api::selector::LabelSelector;
+use api::unstructured::{at, number, text};
+use api::watch_event::{EventType, WatchEvent};
 use claims::Claims;
 use identity::{KEEPER, KIND, RESOURCE};
 use serde_json::Value;
@@ -34,20 +36,22 @@ const COMPONENT: &str = "statefulset-controller";
 /// Keys are StatefulSets, and pods without a controller that bear a name of one.
 pub(crate) const CONTROLLER: Controller = Controller { name: "stateful_set", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let states = [Some(object), event.before.as_ref()].into_iter().flatten();
     let mut keys: Vec<Key> = match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
-        "pods" | revisions::RESOURCE => states.filter_map(|one| controller_key(one, KIND, RESOURCE)).collect(),
+        "pods" | controller_revisions::RESOURCE => {
+            states.filter_map(|one| controller_key(one, KIND, RESOURCE)).collect()
+        }
         claims::RESOURCE => claims::claimants(view, object),
-        _ => readmission::keys(event, view, RESOURCE),
+        _ => retry_rejected::keys(event, view, RESOURCE),
     };
     if &*object.key.resource == "pods"
         && let Some(set) = namesake(view, object)
     {
         // Whoever bore the name before, it is free now.
-        if event.act == Act::Deleted {
+        if event.act == EventType::Deleted {
             keys.push(set);
         } else if adoptable(object) {
             keys.push(object.key.clone());
@@ -97,7 +101,7 @@ struct Turn<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
-    selector: Labels,
+    selector: LabelSelector,
     now: Millis,
     /// The first ordinal, and how many there shall be.
     start: u64,
@@ -120,7 +124,7 @@ struct Turn<'a> {
 }
 
 impl<'a> Turn<'a> {
-    fn new(view: &'a View, object: &'a Arc<Object>, value: Value, selector: Labels, now: Millis) -> Self {
+    fn new(view: &'a View, object: &'a Arc<Object>, value: Value, selector: LabelSelector, now: Millis) -> Self {
         let count = |path: &str| number(&value, path).and_then(|count| u64::try_from(count).ok());
         Self {
             view,
@@ -250,7 +254,7 @@ impl<'a> Turn<'a> {
                 continue;
             }
             if pod.object.facet.deleting.is_some() {
-                if planted(Bug::MakesAgainEarly) {
+                if injected(Bug::MakesAgainEarly) {
                     self.put(Some(remove(&pod.object)));
                 }
             } else {
@@ -268,8 +272,8 @@ impl<'a> Turn<'a> {
         if pod.phase != "Failed" {
             return true;
         }
-        let before = failures::before(pod, self.now);
-        let due = failures::due(pod, before);
+        let before = failure_backoff::before(pod, self.now);
+        let due = failure_backoff::due(pod, before);
         if due > self.now {
             self.retry_at = Some(self.retry_at.map_or(due, |at| at.min(due)));
             return false;
@@ -342,7 +346,7 @@ impl<'a> Turn<'a> {
                 self.tell(false, "SuccessfulCreate", &said);
             }
         }
-        failures::note(&mut pod, failed::count(&self.value, ordinal));
+        failure_backoff::note(&mut pod, failed::count(&self.value, ordinal));
         if self.put(create("pods", &pod)) {
             failed::note(&mut self.value, ordinal, 0);
             self.tell(false, "SuccessfulCreate", &format!("created pod {name}"));
@@ -423,7 +427,7 @@ impl<'a> Turn<'a> {
     /// Says why a pod cannot be made: once, for it is tried at every change.
     fn fail(&mut self, name: &str, why: &str) {
         let message = format!("pod {name} cannot be made: {why}");
-        let report = Report { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
+        let report = KubernetesEvent { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
         if self.view.get_key(&report.key(&self.value)).is_none() {
             self.tell(true, "FailedCreate", &message);
         }
@@ -436,8 +440,8 @@ impl<'a> Turn<'a> {
     }
 
     fn tell(&mut self, warning: bool, reason: &str, message: &str) {
-        let report = Report { component: COMPONENT, warning, reason, message };
-        let write = reports::write(self.view, &self.value, report, self.now);
+        let report = KubernetesEvent { component: COMPONENT, warning, reason, message };
+        let write = events::write(self.view, &self.value, report, self.now);
         self.put(write);
     }
 

@@ -1,14 +1,14 @@
 //! Claims and volumes that are deleted stay while somebody uses them: a claim while a pod that has a node names it, a volume while it is
 //! bound. Admission holds each by a finalizer (StorageObjectInUseProtection); here it is taken off.
-use crate::controller::Controller;
-use crate::fields::{list, text};
-use crate::writes::drop_finalizer;
+use crate::framework::controller::Controller;
+use crate::framework::writes::drop_finalizer;
 use api::admission::storage_object_in_use_protection::{CLAIM, VOLUME};
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::unstructured::{list, text};
+use api::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use store::view::View;
 
@@ -22,12 +22,12 @@ fn going(object: &Object) -> bool {
     object.facet.deleting.is_some() && object.facet.finalizers
 }
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        CLAIMS | VOLUMES if event.act != Act::Deleted && going(object) => vec![object.key.clone()],
+        CLAIMS | VOLUMES if event.act != EventType::Deleted && going(object) => vec![object.key.clone()],
         // Only when a pod is gone may its claims go.
-        "pods" if event.act == Act::Deleted && view.count(CLAIMS, Some(&object.key.namespace)) > 0 => {
+        "pods" if event.act == EventType::Deleted && view.count(CLAIMS, Some(&object.key.namespace)) > 0 => {
             let pod = object.value();
             let claims = claims(&pod).map(|claim| Key::new(CLAIMS, &object.key.namespace, claim));
             claims.filter(|key| view.get_key(key).is_some_and(|claim| going(claim))).collect()

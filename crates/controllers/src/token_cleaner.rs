@@ -1,14 +1,14 @@
 //! Bootstrap tokens that have expired go, join tokens among them: they let nobody in any more (Kubernetes' controller `token-cleaner`).
-use crate::controller::Controller;
-use crate::fields::text;
+use crate::framework::controller::Controller;
+use crate::framework::writes::remove;
 use crate::limits::SWEEP_DRAFTS;
-use crate::writes::remove;
 use api::decision::Decision;
-use api::event::{Act, Event};
-use api::key::Key;
 use api::object::Object;
-use api::reserved::JOIN_TOKEN_PREFIX;
+use api::object::key::Key;
+use api::reserved_names::JOIN_TOKEN_PREFIX;
 use api::revision::Millis;
+use api::unstructured::text;
+use api::watch_event::{EventType, WatchEvent};
 use store::view::View;
 
 const NAMESPACE: &str = "kube-system";
@@ -16,8 +16,8 @@ const NAMESPACE: &str = "kube-system";
 /// One key for all: there are few.
 pub(crate) const CONTROLLER: Controller = Controller { name: "token_cleaner", keys, all, decide };
 
-fn keys(event: &Event, view: &View) -> Vec<Key> {
-    if event.act != Act::Deleted && is_token(&event.object) { all(view) } else { Vec::new() }
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
+    if event.act != EventType::Deleted && is_token(&event.object) { all(view) } else { Vec::new() }
 }
 
 fn is_token(object: &Object) -> bool {
@@ -47,7 +47,7 @@ fn decide(view: &View, _key: &Key, now: Millis) -> Decision {
 /// When the token expires; `None`: never, or it is none.
 fn expires(object: &Object) -> Option<Millis> {
     let value = object.value();
-    let data = api::base64::decode(text(&value, "/data/expiration"))?;
+    let data = api::format::base64::decode(text(&value, "/data/expiration"))?;
     let token = text(&value, "/type") == "bootstrap.kubernetes.io/token" && object.facet.deleting.is_none();
     Millis::parse(std::str::from_utf8(&data).ok()?).filter(|_| token)
 }

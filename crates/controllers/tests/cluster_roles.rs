@@ -1,7 +1,7 @@
 //! Scenarios of aggregated ClusterRoles: their rules follow those that they select, through others that aggregate too.
 
 use crate::cluster::Cluster;
-use api::access::CLUSTER_ROLES;
+use api::rbac::CLUSTER_ROLES;
 use serde_json::{Value, json};
 
 fn rule(verb: &str) -> Value {

@@ -252,7 +252,7 @@ fn one_decision_makes_250_pods_and_the_next_goes_on() {
     let mut cluster = with(260, |_| {});
     let view = cluster.view();
     let controller = cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
-    let key = api::key::Key::new(SETS, "default", "d");
+    let key = api::object::key::Key::new(SETS, "default", "d");
     let decision = controller.decision(&view, &key, cluster.now);
     let made = decision.drafts.iter().flat_map(|draft| &draft.writes).filter(|write| &*write.key.resource == "pods");
     assert_eq!(made.count(), 250);
@@ -270,7 +270,8 @@ fn heartbeats_of_nodes_wake_nobody() {
         let (view, time) = (cluster.view(), cluster.now);
         let object = view.get("nodes", "", "n1").cloned().expect("the node");
         let revision = object.revision;
-        let event = api::event::Event { act: api::event::Act::Modified, revision, time, object, before };
+        let event =
+            api::watch_event::WatchEvent { act: api::watch_event::EventType::Modified, revision, time, object, before };
         (controller.keys)(&event, &view).len()
     };
     assert_eq!(woken(&|node| node["status"]["conditions"][0]["lastHeartbeatTime"] = "2026-01-01T00:00:00Z".into()), 0);

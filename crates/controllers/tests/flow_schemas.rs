@@ -1,7 +1,7 @@
 //! Scenarios of FlowSchemas: they say whether their level is there, as it comes and goes.
 
 use crate::cluster::Cluster;
-use api::flow::{LEVELS, SCHEMAS};
+use api::flow_control::{LEVELS, SCHEMAS};
 use serde_json::json;
 
 #[test]

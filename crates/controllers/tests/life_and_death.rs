@@ -1,7 +1,7 @@
 //! Scenarios of what is born and what goes: namespaces, owners and what they own, lost nodes, old Events.
 
 use crate::cluster::{Cluster, condition, deployment, namespace, node, pod, replica_set};
-use api::key::Key;
+use api::object::key::Key;
 use serde_json::{Value, json};
 
 const DEPLOYMENTS: &str = "deployments.apps";
@@ -389,7 +389,7 @@ fn names_go_to_who_waits_for_them() {
     cluster.settle();
     let state = |cluster: &Cluster| {
         let barges = cluster.get(DEFINITIONS, "", "barges.rutter.dev").expect("it is there");
-        api::kinds::acceptance::established(&barges)
+        api::kinds::apiextensions::custom_resource_definition::names::established(&barges)
     };
     assert!(!state(&cluster), "its short name is taken");
     cluster.delete(DEFINITIONS, "", "boats.rutter.dev", "");
@@ -409,7 +409,7 @@ fn a_bootstrap_token_goes_when_it_expires() {
         cluster.create(
             "secrets",
             json!({"apiVersion": "v1", "kind": "Secret", "type": kind, "metadata": {"name": name, "namespace": "kube-system"},
-                "data": {"expiration": api::base64::encode(at.as_bytes())}}),
+                "data": {"expiration": api::format::base64::encode(at.as_bytes())}}),
         );
     }
     cluster.settle();

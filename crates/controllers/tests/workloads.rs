@@ -299,19 +299,21 @@ fn no_command_is_larger_than_the_log_takes() {
     };
     // Its pods run, so each is written once more with the time of its end.
     let (view, now) = (cluster.view(), cluster.now);
-    let decide = |name: &str, key: &api::key::Key, view: &store::view::View| {
+    let decide = |name: &str, key: &api::object::key::Key, view: &store::view::View| {
         let controller = cluster::all().iter().find(|controller| controller.name == name).expect("a controller");
         (controller.decide)(view, key, now)
     };
     assert!(
-        decide("replica_set", &api::key::Key::new("replicasets.apps", "default", "large"), &view).drafts.is_empty()
+        decide("replica_set", &api::object::key::Key::new("replicasets.apps", "default", "large"), &view)
+            .drafts
+            .is_empty()
     );
     cluster.update("replicasets.apps", "default", "large", |set| set["spec"]["replicas"] = 0.into());
     let view = cluster.view();
-    let shed = decide("replica_set", &api::key::Key::new("replicasets.apps", "default", "large"), &view);
+    let shed = decide("replica_set", &api::object::key::Key::new("replicasets.apps", "default", "large"), &view);
     assert!(shed.drafts.iter().all(|draft| bytes(&draft.writes) < api::limits::ENTRY_BYTES_MAX / 2));
     cluster.delete("namespaces", "", "default", "");
-    let swept = decide("namespace", &api::key::Key::new("namespaces", "", "default"), &cluster.view());
+    let swept = decide("namespace", &api::object::key::Key::new("namespaces", "", "default"), &cluster.view());
     assert!(
         swept.drafts.len() > 2
             && swept.drafts.iter().all(|draft| bytes(&draft.writes) < api::limits::ENTRY_BYTES_MAX / 2)
@@ -323,7 +325,7 @@ fn no_command_is_larger_than_the_log_takes() {
 /// What `controller` writes to the object in one decision on the present view; the object as it is, if nothing.
 fn decided(cluster: &Cluster, controller: &str, resource: &str, name: &str, written: &str) -> Value {
     let controller = cluster::all().iter().find(|found| found.name == controller).expect("a controller");
-    let key = api::key::Key::new(resource, "default", name);
+    let key = api::object::key::Key::new(resource, "default", name);
     let decision = (controller.decide)(&cluster.view(), &key, cluster.now);
     let writes = decision.drafts.iter().flat_map(|draft| &draft.writes);
     let put = writes.filter(|write| &*write.key.name == written && &*write.key.resource == SETS);

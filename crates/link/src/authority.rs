@@ -3,9 +3,9 @@
 use crate::error::LinkError;
 use crate::limits::{AUTHORITY_DAYS, NEW_NODE_DAYS, NODE_DAYS, PERSON_DAYS, SERVER_DAYS};
 use crate::peer::{MEMBER_PURPOSE, NEW_NODE_PURPOSE, NODE_GROUP, NODE_PREFIX, check_name};
-use crate::reset::ResetSecret;
-use crate::subject;
-use api::reserved::{AGENT_PURPOSE, MEMBER_PREFIX, MEMBER_SERVER_NAME};
+use crate::stateless_reset::ResetSecret;
+use crate::x509_name;
+use api::reserved_names::{AGENT_PURPOSE, MEMBER_PREFIX, MEMBER_SERVER_NAME};
 use api::revision::Millis;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -36,7 +36,7 @@ pub struct Key {
 
 /// Whom a certificate is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Holder {
+pub enum CertificateSubject {
     /// Serves and dials link.
     Member { name: String },
     /// Dials link; may use the API as a node.
@@ -50,7 +50,7 @@ pub enum Holder {
 }
 
 /// BLAKE3 of the authority's certificate (DER): what a join token pins.
-pub type Pin = [u8; 32];
+pub type AuthorityPin = [u8; 32];
 
 /// The key of the hashes that the cluster keeps of join tokens.
 pub type TokenKey = [u8; 32];
@@ -151,7 +151,7 @@ impl Authority {
     ///
     /// # Errors
     /// Never for an authority that was opened.
-    pub fn pin(&self) -> Result<Pin, LinkError> {
+    pub fn pin(&self) -> Result<AuthorityPin, LinkError> {
         pin(&self.certificate_pem)
     }
 
@@ -180,7 +180,7 @@ impl Authority {
     ///
     /// # Errors
     /// If a name cannot stand in a certificate.
-    pub fn issue(&self, holder: &Holder, now: Millis) -> Result<Identity, LinkError> {
+    pub fn issue(&self, holder: &CertificateSubject, now: Millis) -> Result<Identity, LinkError> {
         let key = Key::make()?;
         let certificate_pem = self.sign(holder, &key.public_pem, now)?;
         Ok(Identity { authority_pem: self.certificate_pem.clone(), certificate_pem, key_pem: key.private_pem })
@@ -190,29 +190,31 @@ impl Authority {
     ///
     /// # Errors
     /// If a name cannot stand in a certificate or the key is none.
-    pub fn sign(&self, holder: &Holder, public_pem: &str, now: Millis) -> Result<String, LinkError> {
+    pub fn sign(&self, holder: &CertificateSubject, public_pem: &str, now: Millis) -> Result<String, LinkError> {
         let public = SubjectPublicKeyInfo::from_pem(public_pem)
             .map_err(|why| LinkError::Certificate(format!("the public key cannot be read: {why}")))?;
         let (server, client) = (ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth);
         let agent = ExtendedKeyUsagePurpose::Other(AGENT_PURPOSE.to_vec());
         let (mut params, names, uses) = match holder {
-            Holder::Member { name } => {
+            CertificateSubject::Member { name } => {
                 check_name(name)?;
                 let params = params(&format!("{MEMBER_PREFIX}{name}"), &[], now, AUTHORITY_DAYS);
                 let own = ExtendedKeyUsagePurpose::Other(MEMBER_PURPOSE.to_vec());
                 (params, vec![MEMBER_SERVER_NAME.to_owned()], vec![server, client, own])
             }
-            Holder::Node { name } => (node(name, now, NODE_DAYS)?, vec![], vec![client, agent]),
-            Holder::NewNode { name } => {
+            CertificateSubject::Node { name } => (node(name, now, NODE_DAYS)?, vec![], vec![client, agent]),
+            CertificateSubject::NewNode { name } => {
                 let own = ExtendedKeyUsagePurpose::Other(NEW_NODE_PURPOSE.to_vec());
                 (node(name, now, NEW_NODE_DAYS)?, vec![], vec![client, agent, own])
             }
-            Holder::ApiServer { names } => {
+            CertificateSubject::ApiServer { names } => {
                 let mut all: Vec<String> = API_SERVER_NAMES.iter().map(|name| (*name).to_owned()).collect();
                 all.extend(names.iter().filter(|name| !API_SERVER_NAMES.contains(&name.as_str())).cloned());
                 (params("kube-apiserver", &[], now, SERVER_DAYS), all, vec![server])
             }
-            Holder::Client { user, groups } => (params(user, groups, now, PERSON_DAYS), vec![], vec![client]),
+            CertificateSubject::Client { user, groups } => {
+                (params(user, groups, now, PERSON_DAYS), vec![], vec![client])
+            }
         };
         params.subject_alt_names = CertificateParams::new(names).map_err(broken)?.subject_alt_names;
         params.extended_key_usages = uses;
@@ -220,9 +222,10 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&public, &self.issuer).map_err(broken)?;
         match holder {
-            Holder::Client { user, groups } if groups.len() > 1 => {
+            CertificateSubject::Client { user, groups } if groups.len() > 1 => {
                 let broken = || LinkError::Certificate("the certificate does not take its groups".into());
-                subject::named(certificate.der(), &subject::name(user, groups), self.issuer.key()).ok_or_else(broken)
+                x509_name::named(certificate.der(), &x509_name::name(user, groups), self.issuer.key())
+                    .ok_or_else(broken)
             }
             _ => Ok(certificate.pem()),
         }
@@ -233,7 +236,7 @@ impl Authority {
 ///
 /// # Errors
 /// If it is no PEM certificate.
-pub fn pin(certificate_pem: &str) -> Result<Pin, LinkError> {
+pub fn pin(certificate_pem: &str) -> Result<AuthorityPin, LinkError> {
     let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
         .map_err(|why| LinkError::Certificate(format!("the authority's file is no PEM: {why}")))?;
     Ok(blake3::hash(&der).into())

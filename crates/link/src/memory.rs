@@ -2,7 +2,7 @@
 use crate::error::LinkError;
 use crate::limits::STREAM_WINDOW_BYTES;
 use crate::peer::Peer;
-use crate::session::{Doing, Reader, Session, Wire, Writer};
+use crate::session::{Doing, Reader, Session, SessionTransport, Writer};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc};
 
@@ -61,7 +61,7 @@ impl Drop for Ends {
     }
 }
 
-impl Wire for Ends {
+impl SessionTransport for Ends {
     fn open(&self) -> Doing<'_, Result<Halves, LinkError>> {
         Box::pin(async move {
             if let Some(why) = self.end.why() {

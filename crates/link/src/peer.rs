@@ -1,6 +1,6 @@
 //! Who is at the other end, as its certificate says. The certificate has been verified before it comes here.
 use crate::error::LinkError;
-use api::reserved::MEMBER_PREFIX;
+use api::reserved_names::MEMBER_PREFIX;
 use rustls_pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
 

@@ -1,5 +1,5 @@
 //! Sessions over QUIC: the adapter of `Sessions` and `Wire`. One UDP socket serves and dials. The only file that knows quinn's sessions.
-use crate::authority::{Identity, Pin};
+use crate::authority::{AuthorityPin, Identity};
 use crate::datagrams::{self, Datagrams, Socket};
 use crate::error::LinkError;
 use crate::limits::{
@@ -7,10 +7,10 @@ use crate::limits::{
     SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES,
 };
 use crate::peer::{Peer, is_new_node};
-use crate::reset::{self, ResetSecret};
-use crate::runtime::Rt;
-use crate::session::{Doing, Reader, Session, Wire, Writer};
-use crate::sessions::{Knock, Sessions};
+use crate::quinn_runtime::Rt;
+use crate::session::{Doing, Reader, Session, SessionTransport, Writer};
+use crate::sessions::{IncomingSession, Sessions};
+use crate::stateless_reset::{self, ResetSecret};
 use crate::tls;
 use crate::validation::{self, Handshake, Handshakes};
 use quinn::{
@@ -63,7 +63,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// If no socket can be had.
-    pub fn join(pin: Pin) -> Result<Self, LinkError> {
+    pub fn join(pin: AuthorityPin) -> Result<Self, LinkError> {
         Self::made(any_socket()?, tls::joining(pin)?, None)
     }
 
@@ -89,12 +89,12 @@ impl Endpoint {
     ) -> Result<Self, LinkError> {
         let (server, mut config) = match serving {
             Some((server, secret)) => {
-                let mut config = reset::endpoint(secret);
+                let mut config = stateless_reset::endpoint(secret);
                 let size = config.max_udp_payload_size(DATAGRAM_BYTES_MAX);
                 let _ = size.map_err(|why| LinkError::Certificate(format!("no size of a datagram: {why}")))?;
                 (Some(server), config)
             }
-            None => (None, reset::endpoint(ResetSecret(seed()))),
+            None => (None, stateless_reset::endpoint(ResetSecret(seed()))),
         };
         let _: &mut EndpointConfig = config.rng_seed(Some(seed()));
         let bind = |why: std::io::Error| LinkError::Bind { address: "UDP".into(), why: why.to_string() };
@@ -211,8 +211,8 @@ impl Sessions for Endpoint {
         Box::pin(self.connect(address))
     }
 
-    fn accept(&self) -> Doing<'_, Option<Knock>> {
-        Box::pin(async move { self.accept().await.map(|arriving| Box::pin(arriving.session()) as Knock) })
+    fn accept(&self) -> Doing<'_, Option<IncomingSession>> {
+        Box::pin(async move { self.accept().await.map(|arriving| Box::pin(arriving.session()) as IncomingSession) })
     }
 }
 
@@ -242,7 +242,7 @@ fn session(connection: quinn::Connection, streams: u32) -> Result<Session, LinkE
 
 struct Quic(quinn::Connection);
 
-impl Wire for Quic {
+impl SessionTransport for Quic {
     fn open(&self) -> Doing<'_, Result<(Writer, Reader), LinkError>> {
         Box::pin(async move {
             let (send, receive) = self.0.open_bi().await.map_err(ended)?;
@@ -302,7 +302,7 @@ fn server(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<ServerC
 
 fn client(crypto: quinn::crypto::rustls::QuicClientConfig) -> Result<ClientConfig, LinkError> {
     let mut config = ClientConfig::new(Arc::new(crypto));
-    config.initial_dst_cid_provider(Arc::new(reset::first_id));
+    config.initial_dst_cid_provider(Arc::new(stateless_reset::first_id));
     config.transport_config(Arc::new(transport(MEMBER_STREAMS_MAX, true)?));
     Ok(config)
 }
@@ -330,19 +330,19 @@ fn transport(streams: u32, keep_alive: bool) -> Result<TransportConfig, LinkErro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authority::{Authority, Holder};
+    use crate::authority::{Authority, CertificateSubject};
     use api::revision::Millis;
 
     /// Handshakes that nobody finishes, as forged packets begin them, keep nobody out: who comes then proves its address first.
     #[tokio::test(flavor = "multi_thread")]
     async fn where_many_arrive_addresses_are_proved() {
         let authority = Authority::found("c1", Millis(rt::wall())).expect("founds");
-        let identity = |holder: Holder| authority.issue(&holder, Millis(rt::wall())).expect("issues");
-        let member = identity(Holder::Member { name: "m1".into() });
+        let identity = |holder: CertificateSubject| authority.issue(&holder, Millis(rt::wall())).expect("issues");
+        let member = identity(CertificateSubject::Member { name: "m1".into() });
         let address = "127.0.0.1:0".parse().expect("an address");
         let serving = Endpoint::serve(address, &member, authority.reset_secret("m1")).expect("serves");
         let address = serving.local_address().expect("an address").to_string();
-        let dialling = Endpoint::dial(&identity(Holder::Node { name: "n1".into() })).expect("dials");
+        let dialling = Endpoint::dial(&identity(CertificateSubject::Node { name: "n1".into() })).expect("dials");
         let dial = || {
             let (dialling, address) = (dialling.clone(), address.clone());
             rt::spawn("dial", async move { dialling.connect(&address).await })

@@ -27,19 +27,22 @@ pub fn node_is_due(certificate_pem: &str, now: Millis) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authority::{Authority, Holder};
+    use crate::authority::{Authority, CertificateSubject};
 
     #[test]
     fn a_nodes_certificate_is_renewed_in_time() {
         let now = Millis(1_800_000_000_000);
         let authority = Authority::found("c", now).expect("founds");
-        let issue = |holder: Holder| authority.issue(&holder, now).expect("issues").certificate_pem;
+        let issue = |holder: CertificateSubject| authority.issue(&holder, now).expect("issues").certificate_pem;
         let (name, days) = ("n1".to_owned(), |days: u64| Millis(now.0 + days * DAY_MS));
-        let own = issue(Holder::Node { name: name.clone() });
+        let own = issue(CertificateSubject::Node { name: name.clone() });
         assert_eq!(expires(&own), Some(days(NODE_DAYS)));
         assert!(!node_is_due(&own, now) && !node_is_due(&own, days(9)) && node_is_due(&own, days(11)));
         assert!(node_is_due(&own, days(99)) && node_is_due("garbage", now));
-        assert!(node_is_due(&issue(Holder::NewNode { name: name.clone() }), now));
-        assert!(node_is_due(&issue(Holder::Member { name }), now), "it holds for years, as nodes' once did");
+        assert!(node_is_due(&issue(CertificateSubject::NewNode { name: name.clone() }), now));
+        assert!(
+            node_is_due(&issue(CertificateSubject::Member { name }), now),
+            "it holds for years, as nodes' once did"
+        );
     }
 }

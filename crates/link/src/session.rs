@@ -18,7 +18,7 @@ pub type Writer = Box<dyn AsyncWrite + Send + Sync + Unpin>;
 pub type Doing<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// What carries a session.
-pub trait Wire: Send + Sync {
+pub trait SessionTransport: Send + Sync {
     /// Opens a stream; waits while the peer allows no more.
     fn open(&self) -> Doing<'_, Result<(Writer, Reader), LinkError>>;
     /// The next stream that the peer opened.
@@ -35,13 +35,13 @@ pub struct Session {
     peer: Peer,
     remote: Arc<str>,
     may_register: bool,
-    wire: Arc<dyn Wire>,
+    wire: Arc<dyn SessionTransport>,
 }
 
 impl Session {
     /// A session with `peer` at the address `remote`.
     #[must_use]
-    pub fn new(peer: Peer, remote: &str, wire: Arc<dyn Wire>) -> Self {
+    pub fn new(peer: Peer, remote: &str, wire: Arc<dyn SessionTransport>) -> Self {
         Self { peer, remote: remote.into(), may_register: true, wire }
     }
 

@@ -1,7 +1,7 @@
 //! TLS 1.3 for link: who must show which certificate, and how a joining machine knows the cluster by its token's pin.
-use crate::authority::{Identity, Pin};
+use crate::authority::{AuthorityPin, Identity};
 use crate::error::LinkError;
-use api::reserved::MEMBER_SERVER_NAME;
+use api::reserved_names::MEMBER_SERVER_NAME;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -82,7 +82,7 @@ pub(crate) fn client(identity: &Identity, provider: &Arc<CryptoProvider>) -> Res
 }
 
 /// The dialling side of a machine that has only a token: it shows no certificate, and trusts the authority that the token pins.
-pub(crate) fn joining(pin: Pin) -> Result<QuicClientConfig, LinkError> {
+pub(crate) fn joining(pin: AuthorityPin) -> Result<QuicClientConfig, LinkError> {
     let verifier = Arc::new(Pinned { pin, provider: provider() });
     let mut config = rustls::ClientConfig::builder_with_details(provider(), Arc::new(Wall))
         .with_protocol_versions(&[&TLS13])
@@ -102,7 +102,7 @@ pub(crate) fn member_name() -> &'static str {
 /// Takes for root only the certificate whose hash is the pin, then verifies as always.
 #[derive(Debug)]
 struct Pinned {
-    pin: Pin,
+    pin: AuthorityPin,
     provider: Arc<CryptoProvider>,
 }
 

@@ -1,6 +1,6 @@
 //! Join tokens: what a machine must know to enter the cluster, and to know that it enters the right one. Pure: random and time are handed
 //! in. The cluster keeps no secret of a token, only a hash with a key that the members alone know: who writes Secrets makes no token.
-use crate::authority::{Pin, TokenKey};
+use crate::authority::{AuthorityPin, TokenKey};
 use crate::error::LinkError;
 use api::revision::Millis;
 use base64::Engine as _;
@@ -41,7 +41,7 @@ pub struct Token {
     secret: [u8; 16],
     pub expires: Millis,
     /// Of the authority of the cluster that gave the token.
-    pub pin: Pin,
+    pub pin: AuthorityPin,
 }
 
 /// What the cluster keeps of a token.
@@ -72,7 +72,7 @@ impl std::fmt::Display for Token {
 impl Token {
     /// A new token from unpredictable bits.
     #[must_use]
-    pub fn make(role: Role, secret: u128, id: u64, expires: Millis, pin: Pin) -> Self {
+    pub fn make(role: Role, secret: u128, id: u64, expires: Millis, pin: AuthorityPin) -> Self {
         const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
         let digit = |place: u32| char::from(LETTERS[usize::try_from(id / 36u64.pow(place) % 36).unwrap_or(0)]);
         // Whole seconds, as printed.

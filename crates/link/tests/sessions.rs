@@ -1,6 +1,6 @@
 //! Sessions on loopback, over QUIC and in memory: who may enter, what a call and a stream carry, what a bad peer can do.
 use api::revision::Millis;
-use link::authority::{Authority, Holder, Identity, Key, cluster_of};
+use link::authority::{Authority, CertificateSubject, Identity, Key, cluster_of};
 use link::error::LinkError;
 use link::limits::{FRAME_BYTES_MAX, IDLE_MAX, JOIN_FRAME_BYTES_MAX};
 use link::peer::Peer;
@@ -15,11 +15,11 @@ fn now() -> Millis {
 }
 
 fn member(authority: &Authority, name: &str) -> Identity {
-    authority.issue(&Holder::Member { name: name.into() }, now()).expect("a member's identity")
+    authority.issue(&CertificateSubject::Member { name: name.into() }, now()).expect("a member's identity")
 }
 
 fn node(authority: &Authority, name: &str) -> Identity {
-    authority.issue(&Holder::Node { name: name.into() }, now()).expect("a node's identity")
+    authority.issue(&CertificateSubject::Node { name: name.into() }, now()).expect("a node's identity")
 }
 
 fn serve(identity: &Identity) -> (Endpoint, String) {
@@ -135,13 +135,13 @@ async fn another_cluster_stays_outside() {
     let (accepted, _) = meet(&serving, &Endpoint::dial(&liar).expect("dials"), &address).await;
     assert!(matches!(accepted, Err(LinkError::Stranger(_))), "{accepted:?}");
     // A certificate of ours that is for people, not for link.
-    let person = Holder::Client { user: "kubernetes-admin".into(), groups: vec!["system:masters".into()] };
+    let person = CertificateSubject::Client { user: "kubernetes-admin".into(), groups: vec!["system:masters".into()] };
     let person = ours.issue(&person, now()).expect("issues");
     let (accepted, _) = meet(&serving, &Endpoint::dial(&person).expect("dials"), &address).await;
     assert!(matches!(accepted, Err(LinkError::Stranger(_))), "{accepted:?}");
     // One with a member's name that was not issued as a member's, from before requests with such names were refused.
     let user = "system:rutter:member:m9".to_owned();
-    let named = ours.issue(&Holder::Client { user, groups: Vec::new() }, now()).expect("issues");
+    let named = ours.issue(&CertificateSubject::Client { user, groups: Vec::new() }, now()).expect("issues");
     let (accepted, _) = meet(&serving, &Endpoint::dial(&named).expect("dials"), &address).await;
     assert!(matches!(accepted, Err(LinkError::Stranger(_))), "{accepted:?}");
     // A node that serves in a member's place is not taken for one.
@@ -180,7 +180,7 @@ async fn only_members_are_dialled() {
 async fn an_expired_certificate_stays_outside() {
     let authority = Authority::found("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
-    let old = authority.issue(&Holder::Node { name: "n1".into() }, Millis(1_000)).expect("issues");
+    let old = authority.issue(&CertificateSubject::Node { name: "n1".into() }, Millis(1_000)).expect("issues");
     let (accepted, _) = meet(&serving, &Endpoint::dial(&old).expect("dials"), &address).await;
     assert!(matches!(accepted, Err(LinkError::Stranger(_))), "{accepted:?}");
 }
@@ -200,7 +200,8 @@ async fn joining_pins_the_authority() {
     assert!(dialled.call(&vec![0; JOIN_FRAME_BYTES_MAX + 1]).await.is_err());
     // The key is made by who joins; only its public half is signed, and it opens the door.
     let key = Key::make().expect("makes");
-    let certificate_pem = authority.sign(&Holder::Node { name: "n7".into() }, &key.public_pem, now()).expect("signs");
+    let certificate_pem =
+        authority.sign(&CertificateSubject::Node { name: "n7".into() }, &key.public_pem, now()).expect("signs");
     let authority_pem = authority.certificate_pem().to_owned();
     let identity = Identity { authority_pem, certificate_pem, key_pem: key.private_pem };
     let (accepted, _) = meet(&serving, &Endpoint::dial(&identity).expect("dials"), &address).await;
@@ -300,7 +301,10 @@ fn damaged_files_are_errors() {
     assert!(Authority::open(ours.certificate_pem(), theirs.key_pem()).is_err());
     assert!(Authority::open("", ours.key_pem()).is_err());
     assert!(Authority::open(&ours.certificate_pem()[..200], ours.key_pem()).is_err());
-    assert!(ours.sign(&Holder::Node { name: "n1".into() }, "garbage", now()).is_err());
-    assert!(ours.sign(&Holder::Node { name: "../n1".into() }, &Key::make().expect("a key").public_pem, now()).is_err());
+    assert!(ours.sign(&CertificateSubject::Node { name: "n1".into() }, "garbage", now()).is_err());
+    assert!(
+        ours.sign(&CertificateSubject::Node { name: "../n1".into() }, &Key::make().expect("a key").public_pem, now())
+            .is_err()
+    );
     assert!(Endpoint::dial(&Identity { key_pem: String::new(), ..node(&ours, "n1") }).is_err());
 }

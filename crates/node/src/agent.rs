@@ -1,23 +1,23 @@
 //! One worker: joins, keeps a session with the cluster's leader, and runs what it is told. Whatever happens to the session or to
 //! this process, the pods that run go on (fail-static). It needs no open port and decides nothing about where pods go.
+mod actions;
 mod credentials;
 mod dial;
-mod entry;
 mod events;
-mod held;
 mod identity;
 pub mod machine;
+mod node_object;
+mod object_cache;
 mod observe;
-mod pods;
-mod probing;
-mod register;
+mod pod_state;
+mod prober;
 mod renewal;
 mod resolver;
+mod runtime_spec;
 mod session;
-mod specs;
+mod sync_loop;
 mod tokens;
 mod upkeep;
-mod work;
 
 use crate::dns::resident::{self, Resident};
 use crate::dns::{Names, NoNames};
@@ -29,7 +29,7 @@ use crate::network::bridge::Bridge;
 use crate::network::cni::{Cni, Place};
 use crate::network::kernel::{self, KernelRoutes, Means};
 use crate::network::routes::{NoRoutes, Routes};
-use crate::pod::restart::doubling;
+use crate::pod::backoff::doubling;
 use crate::runtime::cri::Cri;
 use crate::runtime::embedded::Embedded;
 use crate::runtime::{About, Runtime, oci, process};
@@ -38,6 +38,7 @@ use crate::service::nftables::Nftables;
 use crate::service::userspace::Userspace;
 use crate::shim::protocol::Engine;
 use crate::volume::{Directory, Volumes};
+use actions::PodInterfaces;
 use dial::dial;
 use futures::future::BoxFuture;
 use identity::Kept;
@@ -49,7 +50,6 @@ use link::renewal::expires;
 use link::sessions::Sessions;
 use link::token::Token;
 use machine::Machine;
-use pods::{Ground, Happened, Pods};
 use renewal::{Renewal, enter_anew};
 use session::{Ended, converse};
 use std::collections::BTreeMap;
@@ -58,15 +58,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use sync_loop::{Ground, LoopEvent, SyncLoop};
 use tokio::sync::mpsc::{self, UnboundedSender};
-use work::Tools;
 
 /// Where the machine says whom it asks for names.
 const RESOLVER: &str = "/etc/resolv.conf";
 
 /// Which runtime runs the pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub enum RuntimeChoice {
     /// Containers as root, processes otherwise.
     ByItself,
     Oci,
@@ -75,7 +75,7 @@ pub enum Choice {
     Cri(PathBuf),
 }
 
-impl std::str::FromStr for Choice {
+impl std::str::FromStr for RuntimeChoice {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -88,7 +88,7 @@ impl std::str::FromStr for Choice {
     }
 }
 
-impl std::fmt::Display for Choice {
+impl std::fmt::Display for RuntimeChoice {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::ByItself => f.write_str("by itself"),
@@ -107,7 +107,7 @@ pub struct Config {
     pub join: Vec<String>,
     /// Needed the first time only.
     pub token: Option<String>,
-    pub runtime: Choice,
+    pub runtime: RuntimeChoice,
     /// How packets get to the pods of other machines.
     pub pod_routes: Means,
     /// Mirrors of registries, and those that speak plain HTTP.
@@ -117,7 +117,7 @@ pub struct Config {
 }
 
 /// What a worker is made of.
-pub struct Given {
+pub struct AgentParts {
     /// Its name, as its certificate says it.
     pub node: String,
     /// Link addresses of members.
@@ -145,7 +145,7 @@ pub struct Agent {
     renewal: Option<Arc<Renewal>>,
     /// What runs the pods: shown to people.
     pub runtime: String,
-    tools: Arc<Tools>,
+    tools: Arc<PodInterfaces>,
     ground: Ground,
     machine: Machine,
 }
@@ -177,7 +177,7 @@ impl Agent {
             let (network, routes) = paths(network, cni, &kept, &dir, &machine.ip, config.pod_routes);
             let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
             let names = names(&kept.node, &dir, &config.binary, &runtime.about());
-            let agent = Self::new(Given {
+            let agent = Self::new(AgentParts {
                 node: kept.node.clone(),
                 members: kept.members.clone(),
                 sessions: Arc::new(endpoint.clone()),
@@ -200,10 +200,10 @@ impl Agent {
 
     /// A worker on what it is given. It opens nothing: what is touched, is touched through the ports.
     #[must_use]
-    pub fn new(given: Given) -> Self {
-        let Given { node, members, sessions, machine, runtime, network, services, routes, names, volumes, logs } =
+    pub fn new(given: AgentParts) -> Self {
+        let AgentParts { node, members, sessions, machine, runtime, network, services, routes, names, volumes, logs } =
             given;
-        let tools = Tools { node, runtime, network, volumes, logs };
+        let tools = PodInterfaces { node, runtime, network, volumes, logs };
         let runtime = tools.runtime.about().name;
         let ground = Ground { services, routes, names };
         Self { _lock: None, members, sessions, renewal: None, runtime, tools: Arc::new(tools), ground, machine }
@@ -224,7 +224,7 @@ impl Agent {
                 let happened = happened.clone();
                 rt::spawn("runtime events", async move {
                     while let Some(uid) = changes.recv().await {
-                        if happened.send(Happened::Changed(uid)).is_err() {
+                        if happened.send(LoopEvent::Changed(uid)).is_err() {
                             break;
                         }
                     }
@@ -232,7 +232,7 @@ impl Agent {
             }
             let seen = Arc::new(AtomicU64::new(0));
             let pods =
-                Pods::new(self.tools.clone(), self.ground.clone(), self.machine.clone(), outbox, happened.clone());
+                SyncLoop::new(self.tools.clone(), self.ground.clone(), self.machine.clone(), outbox, happened.clone());
             let working = std::pin::pin!(pods.run(happenings, heard, seen.clone()));
             let connecting = std::pin::pin!(self.connect(&words, &mut mail, &happened, &seen));
             futures::future::select(working, connecting).await;
@@ -244,7 +244,7 @@ impl Agent {
         &self,
         words: &mpsc::Sender<ToNode>,
         mail: &mut mpsc::Receiver<FromNode>,
-        happened: &UnboundedSender<Happened>,
+        happened: &UnboundedSender<LoopEvent>,
         seen: &AtomicU64,
     ) {
         let mut addresses = self.members.clone();
@@ -265,13 +265,13 @@ impl Agent {
                     let ended = converse(&session, self.name(), seen.load(Ordering::SeqCst), words, mail, || {
                         tracing::info!(member = address, "linked");
                         linked = true;
-                        let _ = happened.send(Happened::Linked);
+                        let _ = happened.send(LoopEvent::Linked);
                     })
                     .await;
                     session.close("the agent goes elsewhere");
                     drop(streams);
                     if linked {
-                        let _ = happened.send(Happened::Unlinked);
+                        let _ = happened.send(LoopEvent::Unlinked);
                         (wait, redirects) = (RECONNECT_WAIT_FIRST, 0);
                     }
                     ended
@@ -399,30 +399,32 @@ struct Opened {
 
 async fn runtime(
     pods: Bridge,
-    choice: &Choice,
+    choice: &RuntimeChoice,
     dir: &Path,
     binary: &Path,
     registries: &[endpoint::Endpoint],
 ) -> Result<Opened, String> {
     let root = nix::unistd::geteuid().is_root();
     let (engine, why) = match choice {
-        Choice::Cri(_) if !registries.is_empty() => {
+        RuntimeChoice::Cri(_) if !registries.is_empty() => {
             return Err(
                 "--registry has no effect on a CRI runtime: name mirrors in the runtime's own configuration".into()
             );
         }
-        Choice::Cri(socket) => {
+        RuntimeChoice::Cri(socket) => {
             let opened = Cri::open(socket)
                 .await
                 .map_err(|why| format!("{}: {why}; see that the runtime runs there", socket.display()))?;
             let (cni, network) = (opened.cni.clone(), Arc::new(pods));
             return Ok(Opened { runtime: Arc::new(opened), network: root.then_some(network), cni: Some(cni) });
         }
-        Choice::Oci if !root => return Err("--runtime oci needs root; run as root, or choose --runtime process".into()),
-        Choice::Oci => (Engine::Oci, ""),
-        Choice::Process => (Engine::Process, "as asked for"),
-        Choice::ByItself if root => (Engine::Oci, ""),
-        Choice::ByItself => (Engine::Process, "this agent does not run as root"),
+        RuntimeChoice::Oci if !root => {
+            return Err("--runtime oci needs root; run as root, or choose --runtime process".into());
+        }
+        RuntimeChoice::Oci => (Engine::Oci, ""),
+        RuntimeChoice::Process => (Engine::Process, "as asked for"),
+        RuntimeChoice::ByItself if root => (Engine::Oci, ""),
+        RuntimeChoice::ByItself => (Engine::Process, "this agent does not run as root"),
     };
     let lacks = if engine == Engine::Process { process::lacks(why) } else { Vec::new() };
     let images = Arc::new(Images::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()));
@@ -479,16 +481,16 @@ pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<St
         let Some(kept) = Kept::read(&dir)? else { return Ok(Vec::new()) };
         let _lock = lock(&dir)?;
         let choice = match kept.runtime.parse() {
-            Ok(choice @ Choice::Cri(_)) => choice,
-            _ if dir.join("network").exists() => Choice::Oci,
-            _ => Choice::Process,
+            Ok(choice @ RuntimeChoice::Cri(_)) => choice,
+            _ if dir.join("network").exists() => RuntimeChoice::Oci,
+            _ => RuntimeChoice::Process,
         };
         let Opened { runtime, network, cni } =
             runtime(pod_network(&kept.node, &dir), &choice, &dir, binary, &[]).await?;
         let (network, routes) = paths(network, cni, &kept, &dir, "", Means::None);
         let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
         let volumes = Directory::new(&dir.join("volumes"));
-        let tools = Tools {
+        let tools = PodInterfaces {
             node: kept.node.clone(),
             runtime,
             network: network.clone(),
@@ -500,7 +502,7 @@ pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<St
         let pods = views.into_iter().map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)));
         let pods: BTreeMap<String, String> = pods.collect();
         for uid in pods.keys() {
-            work::remove(&tools, uid, None).await?;
+            actions::remove(&tools, uid, None).await?;
         }
         for uid in tools.volumes.uids() {
             tools.volumes.remove(&uid)?;

@@ -1,17 +1,17 @@
 //! The port to whatever runs containers, shaped as the CRI is. It says what can be asked and in which words; it runs nothing.
 pub(crate) mod cgroup;
-pub mod collect;
 pub mod container_log;
 pub mod cri;
 mod devices;
 pub mod embedded;
+pub mod exec_output;
 pub mod oci;
 pub mod process;
 mod seccomp;
 mod termination;
 pub mod user;
 
-use crate::pod::quantity::Limits;
+use crate::pod::resources::Limits;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,6 +1,6 @@
 //! Services on this worker: the port through which virtual addresses and node ports are made to lead to pods. It must never
 //! judge whether an endpoint is ready (it is told), touch rules that are not its own, or show the world a half-written state.
-mod flows;
+mod conntrack;
 pub mod nftables;
 pub mod table;
 pub mod userspace;

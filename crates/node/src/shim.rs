@@ -3,6 +3,7 @@
 mod console;
 mod device_filter;
 mod engine;
+mod event_loop;
 mod filtered;
 mod log;
 mod oci;
@@ -10,7 +11,6 @@ mod pause;
 mod process;
 mod propagation;
 pub mod protocol;
-mod reactor;
 mod session;
 mod started;
 mod working_directory;
@@ -50,7 +50,7 @@ fn run(dir: &Path) -> Result<(), String> {
     // The agent waits for this line; afterwards nobody reads us.
     println!("ready");
     silence().map_err(|why| format!("letting go of standard output: {why}"))?;
-    reactor::Reactor::new(dir.to_owned(), record, listener).run()
+    event_loop::Reactor::new(dir.to_owned(), record, listener).run()
 }
 
 /// Standard output goes nowhere; standard error stays the process's log file.

@@ -1,20 +1,20 @@
 //! What a member asks of a pod here beside the plan: its log, a command in it, its terminal, a connection to its port.
 //! It starts and stops no container, and believes the runtime, not the member, about what there is.
-mod find;
-mod follow;
-mod pump;
-mod rotated;
-mod text;
+mod copy;
+mod log_files;
+mod log_follow;
+mod log_text;
+mod target;
 
 use crate::limits::{STREAM_HEAD_WAIT, STREAMS_MAX};
 use crate::runtime::{BoxDuplex, ExecSpec, Runtime, RuntimeError};
-use find::{Target, refuse};
 use futures::future::{Either, select};
 use link::error::LinkError;
 use link::message::{NodeStream, StreamReply};
 use link::session::{Receiver, Sender, Session};
 use std::sync::Arc;
 use std::time::Duration;
+use target::{Target, refuse};
 use tokio::sync::Semaphore;
 
 /// Answers the streams that the member opens, each in a task of its own, until the session ends. A log that is followed ends
@@ -57,12 +57,12 @@ async fn answer(mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Run
         Err(refused) => say(&mut sender, &refused).await,
         Ok(Opened::Log(log)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {
-                follow::send(*log, sender, receiver, runtime).await;
+                log_follow::send(*log, sender, receiver, runtime).await;
             }
         }
         Ok(Opened::Bytes(pod)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {
-                pump::pump(sender, receiver, pod, whole).await;
+                copy::pump(sender, receiver, pod, whole).await;
             }
         }
     }
@@ -79,7 +79,7 @@ async fn say(sender: &mut Sender, reply: &StreamReply) {
 }
 
 enum Opened {
-    Log(Box<follow::Log>),
+    Log(Box<log_follow::Log>),
     Bytes(BoxDuplex),
 }
 
@@ -100,16 +100,16 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<Opened, St
         } => {
             let target = Target { namespace, pod, uid };
             let sandboxes = target.sandboxes(runtime.as_ref()).await?;
-            let view = find::logged(&sandboxes, &target, &container, previous)?;
+            let view = target::logged(&sandboxes, &target, &container, previous)?;
             let uid = sandboxes.last().map(|sandbox| sandbox.uid.clone()).unwrap_or_default();
             let since = since_seconds.map(|seconds| rt::wall().saturating_sub(seconds.saturating_mul(1_000)));
-            let wanted = text::Wanted { since: since.max(since_time), timestamps, limit: limit_bytes, skip: 0 };
-            let log = follow::Log::open(uid, &view, wanted, tail_lines, follow).await?;
+            let wanted = log_text::Wanted { since: since.max(since_time), timestamps, limit: limit_bytes, skip: 0 };
+            let log = log_follow::Log::open(uid, &view, wanted, tail_lines, follow).await?;
             Ok(Opened::Log(Box::new(log)))
         }
         NodeStream::Exec { namespace, pod, uid, container, command, stdin, tty } => {
             let target = Target { namespace, pod, uid };
-            let view = find::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
+            let view = target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
             if command.is_empty() {
                 return Err(refuse(400, "you must specify at least one command for the container"));
             }
@@ -118,13 +118,13 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<Opened, St
         }
         NodeStream::Attach { namespace, pod, uid, container, stdin, tty: _ } => {
             let target = Target { namespace, pod, uid };
-            let view = find::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
+            let view = target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
             runtime.attach(&view.id, stdin).await.map(Opened::Bytes).map_err(refused)
         }
         NodeStream::Forward { namespace, pod, uid, port } => {
             let target = Target { namespace, pod, uid };
             let sandboxes = target.sandboxes(runtime.as_ref()).await?;
-            let sandbox = find::ready(&sandboxes, &target)?;
+            let sandbox = target::ready(&sandboxes, &target)?;
             runtime.forward(&sandbox.id, port).await.map(Opened::Bytes).map_err(refused)
         }
     }

@@ -1,16 +1,16 @@
 //! The volumes of pods on this machine: made, kept up to date, found for a container's mounts, taken away. It never leaves its
 //! directory except for host paths that a pod names, and never follows a link that a container may have left.
-pub(crate) mod beneath;
-mod empty;
-mod files;
-mod host;
+mod atomic_writer;
+mod empty_dir;
+mod host_path;
 mod image;
 mod mount;
+pub(crate) mod subpath;
 
 use crate::pod::env::{self, Sources};
-use crate::pod::file;
 use crate::pod::spec::{Container, Pod, Volume, VolumeMount};
 use crate::pod::storage::Used;
+use crate::pod::volume_files;
 use crate::runtime::{Mount, Propagation};
 use crate::usage;
 use std::collections::BTreeMap;
@@ -208,17 +208,17 @@ fn made_of_files(volume: &Volume) -> bool {
 }
 
 fn make_one(pod: &Pod, volume: &Volume, sources: &Sources, place: &Path) -> Result<(), String> {
-    if let Some(files) = file::make(pod, volume, sources)? {
+    if let Some(files) = volume_files::make(pod, volume, sources)? {
         if volume.secret.is_some() || volume.projected.is_some() {
-            files::keep_off_disk(place)?;
+            atomic_writer::keep_off_disk(place)?;
         }
-        return files::write(place, &files, group(pod));
+        return atomic_writer::write(place, &files, group(pod));
     }
     if let Some(empty) = &volume.empty_dir {
-        return empty::make(place, empty, group(pod));
+        return empty_dir::make(place, empty, group(pod));
     }
     if let Some(host) = &volume.host_path {
-        return host::check(host);
+        return host_path::check(host);
     }
     if let Some(image) = &volume.image {
         return image::make(place, sources.images.get(&image.reference).map(Vec::as_slice));
@@ -249,7 +249,7 @@ fn sub_path(asked: &VolumeMount, environment: &[(String, String)]) -> Result<Str
 /// The source of a sub path's mount. Where it is allowed, what was found is bound at `place` through its open handle, so that
 /// it cannot be exchanged for a link before the container's mount is made.
 fn sub_source(base: &Path, sub_path: &str, create: bool, place: &Path) -> Result<PathBuf, String> {
-    let found = beneath::open(base, sub_path, create)?;
+    let found = subpath::open(base, sub_path, create)?;
     match mount::root() {
         true => Ok(if mount::bind(&found.handle, place)? { place.to_owned() } else { found.path }),
         false => Ok(found.path),

@@ -7,9 +7,9 @@ use link::memory::pair;
 use link::message::{FromNode, ToNode};
 use link::peer::Peer;
 use link::session::{Doing, Session};
-use link::sessions::{Knock, Sessions};
+use link::sessions::{IncomingSession, Sessions};
 use node::agent::machine::Machine;
-use node::agent::{Agent, Given};
+use node::agent::{Agent, AgentParts};
 use node::dns::NoNames;
 use node::network::routes::NoRoutes;
 use node::runtime::Runtime;
@@ -32,14 +32,14 @@ impl Sessions for Members {
         Box::pin(async move { sent.map(|()| node) })
     }
 
-    fn accept(&self) -> Doing<'_, Option<Knock>> {
+    fn accept(&self) -> Doing<'_, Option<IncomingSession>> {
         Box::pin(async { None })
     }
 }
 
 fn agent(ground: &Ground, runtime: Arc<dyn Runtime>) -> (Agent, UnboundedReceiver<Session>) {
     let (dialled, sessions) = unbounded_channel();
-    let agent = Agent::new(Given {
+    let agent = Agent::new(AgentParts {
         node: "n".into(),
         members: vec!["m".into()],
         sessions: Arc::new(Members(dialled)),

@@ -3,8 +3,8 @@
 use crate::ground;
 use crate::ground::Ground;
 use crate::isolation;
-use node::pod::quantity::Limits;
-use node::runtime::collect::collect;
+use node::pod::resources::Limits;
+use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

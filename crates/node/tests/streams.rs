@@ -6,7 +6,7 @@ use link::memory::pair;
 use link::message::{ExecExit, NodeStream, StreamReply};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
-use node::pod::quantity::Limits;
+use node::pod::resources::Limits;
 use node::runtime::{
     About, Answer, BoxDuplex, ContainerSpec, ContainerView, Credentials, End, ExecSpec, ImageInfo, Runtime,
     RuntimeError, SandboxSpec, SandboxView,

@@ -20,7 +20,7 @@ pub struct Usage {
 /// What was used so far; `None` in a simulation, and where the kernel does not tell.
 #[must_use]
 pub fn usage() -> Option<Usage> {
-    if crate::seam::simulated() {
+    if crate::runtime::simulated() {
         return None;
     }
     let stat = fs::read_to_string("/proc/self/stat").ok()?;

@@ -2,19 +2,19 @@
 use crate::bodies::body;
 use crate::cluster::SCHEDULER_NAME;
 use crate::limits::MESSAGE_MILLIS;
+use crate::pod::PodInfo;
 use crate::spec::{list, text};
-use crate::wanted::Wanted;
 use api::admission::pod_topology_labels;
 use api::command::{Change, Condition, Write};
-use api::planted::{Bug, planted};
-use api::pod::observe_generation;
-use api::report::Report;
+use api::event_recorder::KubernetesEvent;
+use api::injected_bugs::{Bug, injected};
+use api::kinds::core::pod::qos::observe_generation;
 use api::revision::Millis;
 use serde_json::{Value, json};
 use store::view::View;
 
 /// Binds `pod` to `node`, if nobody has written the pod since.
-pub(crate) fn bind(view: &View, pod: &Wanted, node: &str, now: Millis) -> Vec<Write> {
+pub(crate) fn bind(view: &View, pod: &PodInfo, node: &str, now: Millis) -> Vec<Write> {
     let mut value = pod.value.clone();
     value["spec"]["nodeName"] = node.into();
     if let Some(node) = view.get("nodes", "", node) {
@@ -27,14 +27,14 @@ pub(crate) fn bind(view: &View, pod: &Wanted, node: &str, now: Millis) -> Vec<Wr
         json!({"type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now.rfc3339()});
     put_condition(&mut value, since);
     let message = format!("Successfully assigned {}/{} to {node}", pod.object.key.namespace, pod.object.key.name);
-    let report = Report { component: SCHEDULER_NAME, warning: false, reason: "Scheduled", message: &message };
+    let report = KubernetesEvent { component: SCHEDULER_NAME, warning: false, reason: "Scheduled", message: &message };
     let Some(bound) = write(pod, &value) else { return Vec::new() };
     [bound].into_iter().chain(report_write(view, &value, report, now)).collect()
 }
 
 /// Says why `pod` fits nowhere. When only the counts in the text have changed, it is said again no sooner than after a while:
 /// then the second value is when.
-pub(crate) fn refuse(view: &View, pod: &Wanted, message: &str, now: Millis) -> (Vec<Write>, Option<Millis>) {
+pub(crate) fn refuse(view: &View, pod: &PodInfo, message: &str, now: Millis) -> (Vec<Write>, Option<Millis>) {
     let old =
         list(&pod.value["status"], "conditions").iter().find(|condition| text(condition, "type") == "PodScheduled");
     let standing = old.filter(|old| text(old, "status") == "False" && text(old, "reason") == "Unschedulable");
@@ -54,7 +54,7 @@ pub(crate) fn refuse(view: &View, pod: &Wanted, message: &str, now: Millis) -> (
     let condition = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message,
         "lastProbeTime": now.rfc3339(), "lastTransitionTime": since});
     put_condition(&mut value, condition);
-    let report = Report { component: SCHEDULER_NAME, warning: true, reason: "FailedScheduling", message };
+    let report = KubernetesEvent { component: SCHEDULER_NAME, warning: true, reason: "FailedScheduling", message };
     let Some(said) = write(pod, &value) else { return (Vec::new(), None) };
     ([said].into_iter().chain(report_write(view, &value, report, now)).collect(), None)
 }
@@ -75,15 +75,15 @@ fn put_condition(pod: &mut Value, mut condition: Value) {
     pod["status"]["conditions"] = conditions.into();
 }
 
-fn write(pod: &Wanted, value: &Value) -> Option<Write> {
+fn write(pod: &PodInfo, value: &Value) -> Option<Write> {
     let change = Change::Put(body("pods", value)?);
-    let blind = planted(Bug::BindsBlindly);
+    let blind = injected(Bug::BindsBlindly);
     let condition = if blind { Condition::Exists } else { Condition::Revision(pod.object.revision) };
     Some(Write { key: pod.object.key.clone(), condition, change })
 }
 
 /// The Event, unless the namespace takes no new objects.
-fn report_write(view: &View, about: &Value, report: Report<'_>, now: Millis) -> Option<Write> {
+fn report_write(view: &View, about: &Value, report: KubernetesEvent<'_>, now: Millis) -> Option<Write> {
     let key = report.key(about);
     view.get("namespaces", "", &key.namespace).filter(|namespace| namespace.facet.deleting.is_none())?;
     let old = view.get_key(&key);

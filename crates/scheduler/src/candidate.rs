@@ -1,11 +1,11 @@
 //! A node that passed the filters, and how raw amounts of such nodes become scores.
-use crate::cluster::{Has, Node};
+use crate::cluster::{Node, NodeInfo};
 use crate::limits::SCORE_MAX;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate<'a> {
     pub(crate) node: &'a Node,
-    pub(crate) has: &'a Has,
+    pub(crate) has: &'a NodeInfo,
 }
 
 /// The most gets 100.

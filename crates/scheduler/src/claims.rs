@@ -1,11 +1,11 @@
 //! The PersistentVolumeClaims of a pod: it gets a node once all of them are bound (upstream: the plug-in `VolumeBinding`).
+use crate::pod::PodInfo;
 use crate::spec::{list, text};
-use crate::wanted::Wanted;
 use api::object::Object;
 use store::view::View;
 
 /// Why no node would do for `pod`, whatever nodes there are.
-pub(crate) fn refusal(view: &View, pod: &Wanted) -> Option<String> {
+pub(crate) fn refusal(view: &View, pod: &PodInfo) -> Option<String> {
     list(pod.spec(), "volumes").iter().find_map(|volume| {
         let own = volume.get("ephemeral").is_some_and(|source| !source.is_null());
         let name = match volume.get("persistentVolumeClaim") {

@@ -2,10 +2,10 @@
 //! It knows nothing of filters or scores.
 use crate::spec::{HostPort, host_ports, mentions};
 use crate::terms::{Term, anti_affinity};
-use api::event::{Act, Event};
-use api::fit::{Taint, taints};
-use api::key::Key;
 use api::object::Object;
+use api::object::key::Key;
+use api::scheduling::{Taint, taints};
+use api::watch_event::{EventType, WatchEvent};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;
@@ -30,16 +30,16 @@ pub struct Cluster {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Node {
     /// `None`: pods name this node, but it is not there.
-    pub(crate) has: Option<Has>,
+    pub(crate) has: Option<NodeInfo>,
     pub(crate) used: Sums,
-    pub(crate) pods: BTreeMap<Key, Placed>,
+    pub(crate) pods: BTreeMap<Key, PlacedPod>,
     /// Pods by the uid of their controller.
     pub(crate) owners: BTreeMap<u128, i64>,
 }
 
 /// What the node's own object says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Has {
+pub(crate) struct NodeInfo {
     pub(crate) object: Arc<Object>,
     pub(crate) amounts: Amounts,
     pub(crate) taints: Vec<Taint>,
@@ -48,7 +48,7 @@ pub(crate) struct Has {
 
 /// A pod on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Placed {
+pub(crate) struct PlacedPod {
     pub(crate) object: Arc<Object>,
     pub(crate) ports: Vec<HostPort>,
     pub(crate) refuses: Vec<Term>,
@@ -61,8 +61,8 @@ impl Node {
     }
 }
 
-impl Has {
-    pub(crate) fn labels(&self) -> &api::fit::Labels {
+impl NodeInfo {
+    pub(crate) fn labels(&self) -> &api::scheduling::Labels {
         &self.object.facet.labels
     }
 
@@ -78,7 +78,7 @@ impl Has {
     }
 }
 
-impl Placed {
+impl PlacedPod {
     fn read(object: &Arc<Object>) -> Self {
         let rare = ["\"hostPort\":", "\"podAntiAffinity\":"].map(|member| mentions(object, member));
         let value = if rare.contains(&true) { object.value() } else { serde_json::Value::Null };
@@ -128,15 +128,15 @@ impl Cluster {
     }
 
     /// Takes in one event; they must come in order and without a gap.
-    pub fn fold(&mut self, event: &Event) {
+    pub fn fold(&mut self, event: &WatchEvent) {
         match &*event.object.key.resource {
-            "nodes" if event.act == Act::Deleted => self.drop_node(&event.object.key.name),
+            "nodes" if event.act == EventType::Deleted => self.drop_node(&event.object.key.name),
             "nodes" => self.put_node(&event.object),
             "pods" => {
                 if let Some(before) = &event.before {
                     self.drop_pod(before);
                 }
-                if event.act != Act::Deleted {
+                if event.act != EventType::Deleted {
                     self.put_pod(&event.object);
                 }
             }
@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     fn put_node(&mut self, object: &Arc<Object>) {
-        self.nodes.entry(object.key.name.clone()).or_default().has = Some(Has::read(object));
+        self.nodes.entry(object.key.name.clone()).or_default().has = Some(NodeInfo::read(object));
     }
 
     fn drop_node(&mut self, name: &Arc<str>) {
@@ -169,7 +169,7 @@ impl Cluster {
 
     /// Counts `pod` as standing on `node`: because it does, or because this decision puts it there.
     pub(crate) fn place(&mut self, node: &Arc<str>, pod: &Arc<Object>) {
-        let placed = Placed::read(pod);
+        let placed = PlacedPod::read(pod);
         if !placed.refuses.is_empty() {
             self.refusing.insert(pod.key.clone(), node.clone());
         }

@@ -11,21 +11,21 @@ mod candidate;
 mod claims;
 pub mod cluster;
 mod company;
-mod counts;
 mod filter;
 pub mod limits;
 mod memo;
-mod place;
+mod pod;
 mod queue;
+mod schedule_one;
 mod score;
 mod spec;
 mod terms;
-mod wanted;
+mod topology;
 
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::watch_event::WatchEvent;
 use cluster::Cluster;
 use store::view::View;
 
@@ -40,7 +40,7 @@ pub fn key() -> Key {
 
 /// Whether the event may let a pod be placed: a pod waits, one made room or lets another stay near it, a node or a claim changed.
 #[must_use]
-pub fn keys(event: &Event, _view: &View) -> Vec<Key> {
+pub fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let matters = match &*event.object.key.resource {
         "pods" => queue::matters(event),
         "nodes" | "persistentvolumeclaims" => true,

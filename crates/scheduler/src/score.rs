@@ -9,12 +9,12 @@ mod taints;
 
 use crate::candidate::Candidate;
 use crate::cluster::Cluster;
-use crate::company::Company;
-use crate::wanted::Wanted;
+use crate::company::AffinityState;
+use crate::pod::PodInfo;
 
 /// The sum of all scores for each candidate, in their order. Weights are Kubernetes' defaults; spreading by owner stands for its
 /// default spread constraints.
-pub(crate) fn all(pod: &Wanted, company: &Company, cluster: &Cluster, candidates: &[Candidate<'_>]) -> Vec<i64> {
+pub(crate) fn all(pod: &PodInfo, company: &AffinityState, cluster: &Cluster, candidates: &[Candidate<'_>]) -> Vec<i64> {
     let scores = [
         (1, least::scores(pod, candidates)),
         (1, balanced::scores(pod, candidates)),

@@ -1,6 +1,6 @@
 //! What the scheduler reads of decoded pods and nodes. A missing member reads as empty.
-pub(crate) use api::fit::{HostPort, host_ports};
 use api::object::Object;
+pub(crate) use api::scheduling::{HostPort, host_ports};
 use serde_json::Value;
 
 pub(crate) fn text<'a>(value: &'a Value, member: &str) -> &'a str {

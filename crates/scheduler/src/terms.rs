@@ -1,7 +1,7 @@
 //! Pod affinity terms: which pods, in which namespaces, and what counts as the same place.
 use crate::spec::{list, text};
 use api::object::Object;
-use api::selector::Labels;
+use api::selector::LabelSelector;
 use serde_json::Value;
 use store::view::View;
 
@@ -9,10 +9,10 @@ use store::view::View;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Term {
     pub(crate) topology: String,
-    selector: Labels,
+    selector: LabelSelector,
     namespaces: Vec<String>,
     /// `None` if the term names no `namespaceSelector`.
-    namespace_selector: Option<Labels>,
+    namespace_selector: Option<LabelSelector>,
 }
 
 impl Term {
@@ -41,7 +41,7 @@ impl Term {
             return false;
         }
         let namespace = &*pod.key.namespace;
-        let selected = |selector: &Labels| {
+        let selected = |selector: &LabelSelector| {
             view.get("namespaces", "", namespace).is_some_and(|object| selector.matches(&object.facet))
         };
         self.namespaces.iter().any(|name| name == namespace) || self.namespace_selector.as_ref().is_some_and(selected)
@@ -54,8 +54,8 @@ impl Term {
 }
 
 /// A selector; a malformed one selects nothing.
-fn read_labels(selector: &Value) -> Labels {
-    Labels::of(selector).unwrap_or(Labels { requirements: Vec::new(), nothing: true })
+fn read_labels(selector: &Value) -> LabelSelector {
+    LabelSelector::of(selector).unwrap_or(LabelSelector { requirements: Vec::new(), nothing: true })
 }
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";

@@ -1,9 +1,9 @@
 //! Scenarios of placement: who goes where, who goes nowhere and in which words, and that nothing is ever overbooked.
 use api::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
 use api::decision::Decision;
-use api::event::Event;
-use api::key::Key;
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
+use api::watch_event::WatchEvent;
 use proptest::prelude::*;
 use scheduler::cluster::Cluster;
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ impl World {
         self.state.view()
     }
 
-    fn submit(&mut self, writes: Vec<Write>) -> (Outcome, Vec<Arc<Event>>) {
+    fn submit(&mut self, writes: Vec<Write>) -> (Outcome, Vec<Arc<WatchEvent>>) {
         self.commands += 1;
         let command = Command {
             id: CommandId(self.commands),

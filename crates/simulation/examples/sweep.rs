@@ -4,8 +4,8 @@ fn main() {
     let number = |at: usize| words.get(at).and_then(|word| word.parse().ok());
     let has = |word: &str| words.iter().any(|given| given == word);
     let planted = match (has("lying"), has("local")) {
-        (true, _) => Some(simulation::scenario::Planted::LyingDisks),
-        (_, true) => Some(simulation::scenario::Planted::LocalReads),
+        (true, _) => Some(simulation::members_only::scenario::Planted::LyingDisks),
+        (_, true) => Some(simulation::members_only::scenario::Planted::LocalReads),
         _ => None,
     };
     let options = simulation::Options {

@@ -1,5 +1,6 @@
 //! Whole clusters, by hand: `whole FROM SEEDS [NODES] [MILLISECONDS]`. It says what each seed gave.
-use simulation::whole::{Options, Size, run};
+use simulation::whole::run;
+use simulation::whole::{Options, Size};
 
 fn main() {
     let numbers: Vec<u64> = std::env::args().skip(1).filter_map(|word| word.parse().ok()).collect();
@@ -10,7 +11,7 @@ fn main() {
         from_seed: number(0, 1),
         seeds: number(1, 1),
         threads: 2,
-        sheet: simulation::whole::Sheet::of(size),
+        sheet: simulation::whole::ScenarioFile::of(size),
         ..Options::default()
     };
     let report = run(&options, &|line| println!("{line}"));

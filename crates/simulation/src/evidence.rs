@@ -1,149 +1,110 @@
-//! What a run leaves behind for the invariants: the history seen from outside, the logs found on the disks, and the fold of
-//! the committed log, made anew, with which everything is compared.
-use crate::history::History;
-use crate::trace::Node;
-use crate::world::Panicked;
-use api::command::{CommandId, Entry, Outcome};
-use api::event::{Act, Event};
-use api::object::Object;
-use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::Arc;
-use store::apply::apply;
-use store::state::State;
-use store::view::{StateHash, View};
+//! What a run of a whole cluster leaves behind for its invariants: what members alone leave, and what watchers were given, how containers
+//! ran in fact, and what calm brought.
+pub mod api_calls;
+pub mod commands;
+pub(crate) mod counters;
+pub mod log;
+pub mod log_calls;
+pub mod member_logs;
 
-/// A property that did not hold.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Violation {
-    /// Which.
-    pub invariant: String,
-    /// What was found instead.
-    pub found: String,
-}
+use crate::adapters::machine::Life;
+use crate::evidence::api_calls::ApiCall;
+use crate::evidence::commands::AppliedCommand;
+use crate::evidence::log::LogEvidence;
+use crate::world::clock::Nanos;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-impl Violation {
-    #[must_use]
-    pub fn new(invariant: &str, found: impl Into<String>) -> Self {
-        Self { invariant: invariant.into(), found: found.into() }
-    }
-}
+/// How long nothing may be written once all is at rest.
+pub(crate) const SILENCE: Duration = Duration::from_secs(60);
 
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.invariant, self.found)
-    }
-}
-
-/// One record as a log holds it.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Record {
-    pub index: u64,
-    pub term: u64,
-    /// `None`: Raft's own (blank, membership).
-    pub entry: Option<Entry>,
-}
-
-/// The committed part of one member's log, as its disk held it at the end.
-#[derive(Clone, Debug)]
-pub struct MemberLog {
-    pub member: Node,
-    pub records: Vec<Record>,
-}
-
-/// How a member was, when calm had come.
-#[derive(Clone, Debug)]
-pub struct Afterwards {
-    pub member: Node,
-    pub index: u64,
-    pub revision: u64,
-    pub hash: StateHash,
-    /// Why it serves nothing, if it does not.
-    pub illness: Option<String>,
-}
-
-/// What calm brought, after the last fault.
+/// One watch of the API, over all its connections.
 #[derive(Clone, Debug, Default)]
-pub struct Calm {
-    pub leader: bool,
-    pub wrote: bool,
-    pub members: Vec<Afterwards>,
+pub struct Watched {
+    pub resource: &'static str,
+    /// Only objects with this label.
+    pub label: Option<(&'static str, &'static str)>,
+    /// Only objects of this namespace.
+    pub namespace: Option<&'static str>,
+    /// The revision after which it began.
+    pub from: u64,
+    pub seen: Vec<Seen>,
+    pub connections: u32,
+    /// The client left it when it had been told of this revision, by an event or a bookmark; `None`: it never did.
+    pub left: Option<u64>,
+    /// It was told in the end that what it wants is no longer kept (410).
+    pub expired: bool,
+}
+
+/// One event as a client read it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Seen {
+    /// `ADDED`, `MODIFIED`, `DELETED`.
+    pub what: String,
+    pub uid: String,
+    pub revision: u64,
+}
+
+/// Watches that several tasks write to.
+#[derive(Clone, Default)]
+pub struct Watches(Arc<Mutex<Vec<Watched>>>);
+
+impl Watches {
+    /// Begins one; its number.
+    pub fn begin(&self, watched: Watched) -> usize {
+        let mut all = self.lock();
+        all.push(watched);
+        all.len() - 1
+    }
+
+    /// Reads or extends all.
+    pub fn with<T>(&self, body: impl FnOnce(&mut Vec<Watched>) -> T) -> T {
+        body(&mut self.lock())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Watched>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What becomes of a process, seen from outside.
+#[derive(Clone, Debug)]
+pub struct Mark {
+    pub time: Nanos,
+    /// `m1`, `n2`, or `storm` itself.
+    pub who: String,
+    pub what: Marked,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Marked {
+    Up,
+    Down,
+    /// It leads, in this term.
+    Leads(u64),
+    Follows,
 }
 
 /// All that invariants are given.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
-    pub history: History,
-    pub logs: Vec<MemberLog>,
-    pub calm: Calm,
-    pub panics: Vec<Panicked>,
-    /// The task that went round in a circle.
-    pub livelock: Option<String>,
-    /// Members that said that their state differs from the others'.
-    pub diverged: Vec<String>,
-    /// The state before the first record that any log has: an empty one, or that of a backup.
-    pub begun: State,
-    pub reference: Reference,
-}
-
-/// The fold of the committed log.
-#[derive(Clone, Debug, Default)]
-pub struct Reference {
-    /// The view after each index that holds an entry.
-    pub views: BTreeMap<u64, View>,
-    pub events: Vec<Arc<Event>>,
-    /// Where each command stands, and what came of it: more than once if it was retried.
-    pub commands: BTreeMap<CommandId, Vec<(u64, Outcome)>>,
-    pub last: u64,
-    /// How many of the events stand for what was there at the beginning, and its revision.
-    pub begun: (usize, u64),
-}
-
-/// What was there at the beginning, as if it had been made as it is.
-fn found(begun: &View) -> Vec<Arc<Event>> {
-    let added = |object: &Arc<Object>| {
-        let (revision, time) = (object.revision, begun.time());
-        Arc::new(Event { act: Act::Added, revision, time, object: object.clone(), before: None })
-    };
-    let mut events: Vec<Arc<Event>> = begun.all().map(added).collect();
-    events.sort_by_key(|event| event.revision);
-    events
-}
-
-impl Reference {
-    /// Folds a log from its first record, upon what was there before.
-    #[must_use]
-    pub fn fold(begun: &State, records: &[Record]) -> Self {
-        let (mut state, view) = (begun.clone(), begun.view());
-        let events = found(&view);
-        let begun = (events.len(), view.revision().0);
-        let mut reference = Self { events, begun, last: view.index(), ..Self::default() };
-        reference.views.insert(view.index(), view);
-        for record in records {
-            reference.last = record.index;
-            let Some(entry) = &record.entry else { continue };
-            let applied = apply(&mut state, record.index, entry);
-            for (command, outcome) in entry.commands.iter().zip(applied.outcomes) {
-                reference.commands.entry(command.id).or_default().push((record.index, outcome));
-            }
-            reference.events.extend(applied.events);
-            reference.views.insert(record.index, state.view());
-        }
-        reference
-    }
-
-    /// The view that a member at `index` must show.
-    #[must_use]
-    pub fn at(&self, index: u64) -> View {
-        self.views.range(..=index).next_back().map(|(_, view)| view.clone()).unwrap_or_default()
-    }
-}
-
-impl Evidence {
-    /// Folds the longest log, which the others must be prefixes of.
-    pub fn fold(&mut self) {
-        if let Some(longest) = self.logs.iter().max_by_key(|log| log.records.len()) {
-            self.reference = Reference::fold(&self.begun, &longest.records);
-        }
-    }
+    /// Members alone: their logs, what they showed, the fold.
+    pub members: LogEvidence,
+    /// What each command did, in the order of the log.
+    pub deeds: Vec<AppliedCommand>,
+    pub watches: Vec<Watched>,
+    /// Some member keeps little of the past, or began with a snapshot, and may say so to a watch.
+    pub forgets: bool,
+    /// What clients were told, by end of the exchange.
+    pub spoken: Vec<ApiCall>,
+    pub lives: Vec<Life>,
+    /// How processes came and went, who led, and when the storm began (`Up`) and was over (`Down`).
+    pub marks: Vec<Mark>,
+    /// Why the cluster did not come to rest in time, if it did not.
+    pub unrest: Option<String>,
+    /// What was written while nothing was to be done.
+    pub noise: Vec<String>,
+    /// Commands that clients were told of.
+    pub answered: u64,
+    pub unanswered: u64,
 }

@@ -1,122 +1,178 @@
-//! What goes wrong, as data: drawn before the run, printed with a failure, cut down by the shrinker. Nothing here does it.
-use crate::stream::Stream;
+//! What goes wrong in a whole cluster, a kind a file, each with its rate and its bounds. A plan is data: drawn before the run, printed as
+//! lines of text with a failure, cut down when a failure is minimized. A kind draws, begins and undoes; it judges nothing.
+mod armed;
+mod blackout;
+mod crash;
+mod cut;
+mod die;
+mod dull;
+mod fault;
+mod fill;
+mod flap;
+mod isolate;
+mod jump;
+mod lie;
+mod lose;
+mod migrate;
+mod misdirect;
+mod pause;
+mod power_loss;
+mod reboot;
+mod reinstall;
+mod replace;
+mod rot;
+mod slow;
+mod split;
+mod stall;
+mod stop;
+mod suspend;
+mod unattached;
+mod volumes;
+
+use super::scenario::size::Size;
+use super::scenario::units::millis;
+use crate::world::random::Stream;
+pub(crate) use fault::{AGENTS, FaultTarget, MEMBERS_MIN, PLACED};
+pub use fault::{Fault, Step, Who};
+pub use lie::TRUSTED;
 use serde::{Deserialize, Serialize};
 
-/// One fault: from `at` on, for `lasts`, in milliseconds of virtual time. `A`: what is done, to members alone or to a whole cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Step<A = Action> {
-    pub at: u64,
-    pub lasts: u64,
-    pub action: A,
-}
+/// All kinds. A new one goes to the end: what an old seed draws does not change then.
+pub const ALL: [&Fault; 27] = [
+    &stop::FAULT,
+    &crash::FAULT,
+    &power_loss::FAULT,
+    &reboot::FAULT,
+    &pause::FAULT,
+    &cut::FAULT,
+    &isolate::FAULT,
+    &stall::FAULT,
+    &lose::FAULT,
+    &slow::FAULT,
+    &armed::FAULT,
+    &suspend::FAULT,
+    &fill::FAULT,
+    &jump::FAULT,
+    &replace::FAULT,
+    &rot::FAULT,
+    &misdirect::FAULT,
+    &lie::FAULT,
+    &migrate::FAULT,
+    &split::FAULT,
+    &flap::FAULT,
+    &blackout::FAULT,
+    &die::FAULT,
+    &dull::FAULT,
+    &reinstall::FAULT,
+    &volumes::FAULT,
+    &unattached::FAULT,
+];
 
-/// What is done, and undone when the step ends. Members are named by number, from 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Action {
-    /// The process dies; what it wrote stays with the system. Started again at the end.
-    Stop { member: u16 },
-    /// The machine loses power: what was not synced is lost or torn.
-    Crash { member: u16 },
-    /// The machine loses power in the middle of the `writes`-th write or sync from now.
-    CrashAtWrite { member: u16, writes: u32 },
-    /// The whole site loses power.
-    PowerLoss,
-    /// Nothing passes from one to the other, while the other direction works.
-    Cut { from: u16, to: u16 },
-    /// Nothing passes between the member and the others.
-    Isolate { member: u16 },
-    /// No member reaches another.
-    SplitAll,
-    /// The process does not run; its clocks go on.
-    Pause { member: u16 },
-    /// The machine does not run, and its monotonic clock stands still.
-    Suspend { member: u16 },
-    /// Writes and syncs take until the end of the step.
-    Stall { member: u16 },
-    /// The disk has room for so many more bytes.
-    Fill { member: u16, room: u32 },
-    /// So many of a thousand messages are lost.
-    Lose { thousandths: u16 },
-    /// Messages take so much longer.
-    Slow { times: u16 },
-    /// The wall clock jumps.
-    Jump { member: u16, millis: i32 },
-}
+/// Draws after which a kind has met every sort of process that it meets.
+const FORMS: u64 = 64;
 
-impl Action {
-    /// The kind of fault, as it is counted.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Stop { .. } => "stop",
-            Self::Crash { .. } => "crash",
-            Self::CrashAtWrite { .. } => "crash at write",
-            Self::PowerLoss => "power loss",
-            Self::Cut { .. } => "cut",
-            Self::Isolate { .. } => "isolate",
-            Self::SplitAll => "split all",
-            Self::Pause { .. } => "pause",
-            Self::Suspend { .. } => "suspend",
-            Self::Stall { .. } => "stall",
-            Self::Fill { .. } => "fill",
-            Self::Lose { .. } => "lose",
-            Self::Slow { .. } => "slow",
-            Self::Jump { .. } => "jump",
-        }
-    }
+/// The kind of this name.
+#[must_use]
+pub fn find(name: &str) -> Option<&'static Fault> {
+    ALL.into_iter().find(|fault| fault.name == name)
 }
 
 /// Steps in the order they begin.
-pub type Plan<A = Action> = Vec<Step<A>>;
+pub type Plan = Vec<Step>;
 
-/// Kinds of fault that a seed switches on or off as one.
-const KINDS: u64 = 13;
-
-fn action(kind: u64, members: u16, random: &mut Stream) -> Action {
-    let one = |random: &mut Stream| u16::try_from(random.between(1, u64::from(members))).unwrap_or(1);
-    let member = one(random);
-    match kind {
-        0 => Action::Stop { member },
-        1 => Action::Crash { member },
-        2 => Action::CrashAtWrite { member, writes: u32::try_from(random.below(30)).unwrap_or(0) },
-        3 => Action::PowerLoss,
-        4 => {
-            let to = one(random);
-            Action::Cut { from: member, to: if to == member { member % members + 1 } else { to } }
-        }
-        5 => Action::Isolate { member },
-        6 => Action::Pause { member },
-        7 => Action::Suspend { member },
-        8 => Action::Stall { member },
-        9 => Action::Fill { member, room: u32::try_from(random.below(20_000)).unwrap_or(0) },
-        10 => Action::Lose { thousandths: u16::try_from(random.between(5, 300)).unwrap_or(5) },
-        11 => Action::Slow { times: u16::try_from(random.between(2, 100)).unwrap_or(2) },
-        12 => Action::Jump { member, millis: i32::try_from(random.below(120_000)).unwrap_or(0) - 60_000 },
-        _ => Action::SplitAll,
-    }
-}
-
-/// Draws a plan for `members` members over `span` milliseconds. Each seed has some kinds of fault only, and some have none.
+/// Draws a plan from these kinds. Each seed has some of them only, and some have none.
 #[must_use]
-pub fn draw(random: &mut Stream, members: u16, span: u64) -> Plan {
-    let kinds: Vec<u64> = (0..=KINDS).filter(|_| random.chance(350)).collect();
+pub fn draw(random: &mut Stream, size: Size, kinds: &[&'static Fault]) -> Plan {
+    // A stream for each kind: one more kind changes no seed that does not have it.
+    let base = random.bits();
+    let has = |fault: &&'static Fault| Stream::new(base, fault.name).chance(fault.rate);
+    let kinds: Vec<&'static Fault> = kinds.iter().copied().filter(has).collect();
     if kinds.is_empty() || random.chance(50) {
         return Plan::new();
     }
-    let count = random.between(1, 16);
+    // About one in two seconds at most.
+    let count = random.between(1, (size.span / 2_000).max(2));
     let mut plan: Plan = (0..count)
-        .map(|_| {
-            let kind = *random.pick(&kinds);
-            let action = action(kind, members, random);
-            let at = random.below(span);
-            // Most faults are over soon; some last through several elections.
-            let lasts = if random.chance(700) { random.between(5, 800) } else { random.between(800, 8_000) };
-            Step { at, lasts, action }
+        .filter_map(|_| {
+            let fault = *random.pick(&kinds);
+            step(random, size, fault)
         })
         .collect();
     plan.sort_by_key(|step| step.at);
     plan
+}
+
+fn step(random: &mut Stream, size: Size, fault: &'static Fault) -> Option<Step> {
+    let drawn = (fault.draw)(random, size);
+    // Most are over soon; some outlast sessions, elections, and the patience of the cluster with a silent node.
+    let lasts = if random.chance(600) { random.between(50, 2_000) } else { random.between(2_000, 25_000) };
+    let at = random.below(size.span);
+    let (who, amount) = drawn?;
+    Some(Step { at, lasts: lasts.clamp(fault.lasts.0, fault.lasts.1), fault, who, amount })
+}
+
+impl Step {
+    /// Reads a line as `Display` writes it: `at 3s for 500ms cut m1 n2`, `at 0s for 9s lose 120`.
+    ///
+    /// # Errors
+    /// What is wrong with it, and what would be right.
+    pub fn read(line: &str) -> Result<Self, String> {
+        let form = "say `at TIME for TIME FAULT [m1 n2 …] [AMOUNT]`";
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let ["at", at, "for", lasts, name, rest @ ..] = words.as_slice() else { return Err(form.into()) };
+        let names = || ALL.map(|fault| fault.name).join(", ");
+        let fault = find(name).ok_or_else(|| format!("there is no fault `{name}`: {}", names()))?;
+        let (mut who, mut amount) = (Vec::new(), 0);
+        for word in rest {
+            match (Who::read(word), word.parse()) {
+                (Some(one), _) => who.push(one),
+                (None, Ok(number)) => amount = number,
+                (None, Err(_)) => return Err(format!("`{word}` is neither a process (m1, n2) nor a number; {form}")),
+            }
+        }
+        let step = Self { at: millis(at)?, lasts: millis(lasts)?, fault, who, amount };
+        step.complete()
+    }
+
+    /// Whether it names as many as its kind meets.
+    fn complete(self) -> Result<Self, String> {
+        let wanted = self.fault.meets(Size::default()).unwrap_or(0);
+        let (name, most) = (self.fault.name, self.fault.most);
+        if self.who.len() != wanted {
+            return Err(format!("`{name}` meets {wanted} processes, {} are named", self.who.len()));
+        }
+        let members = |who: &[Who]| who.iter().map(|one| matches!(one, Who::Member(_))).collect::<Vec<_>>();
+        let meets = |seed: u64| (self.fault.draw)(&mut Stream::new(seed, "form"), Size::default());
+        if wanted > 0 && !(0..FORMS).filter_map(meets).any(|(who, _)| members(&who) == members(&self.who)) {
+            return Err(format!("`{name}` does not meet such a process: members are m1 and on, nodes n1 and on"));
+        }
+        if self.who.iter().enumerate().any(|(at, who)| self.who[..at].contains(who)) {
+            return Err(format!("`{name}` names one process twice"));
+        }
+        if self.amount > most {
+            return Err(format!("`{}` is no amount of `{name}`: at most {most} is", self.amount));
+        }
+        Ok(self)
+    }
+}
+
+impl Fault {
+    /// How many processes it meets in a cluster of this size; `None` where it has nobody to meet.
+    pub(crate) fn meets(&self, size: Size) -> Option<usize> {
+        (self.draw)(&mut Stream::new(0, "form"), size).map(|(who, _)| who.len())
+    }
+}
+
+impl Serialize for Step {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Step {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::read(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
 }
 
 #[cfg(test)]
@@ -125,23 +181,40 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_kind_is_drawn_and_plans_are_data() {
+    fn every_kind_is_drawn_and_plans_are_text() {
         let mut kinds = BTreeSet::new();
-        let mut quiet = 0;
         for seed in 0..300 {
-            let plan = draw(&mut Stream::new(seed, "plan"), 3, 20_000);
-            quiet += u32::from(plan.is_empty());
+            let plan = draw(&mut Stream::new(seed, "whole plan"), Size::default(), &ALL);
             assert!(plan.is_sorted_by_key(|step| step.at));
-            let text = serde_json::to_string(&plan).expect("a plan is JSON");
-            assert_eq!(serde_json::from_str::<Plan>(&text).expect("and back"), plan);
             for step in plan {
-                kinds.insert(step.action.name());
-                if let Action::Cut { from, to } = step.action {
-                    assert!(from != to && (1..=3).contains(&from) && (1..=3).contains(&to));
-                }
+                assert_eq!(Step::read(&step.to_string()), Ok(step.clone()));
+                assert!((step.fault.lasts.0..=step.fault.lasts.1).contains(&step.lasts), "{step}");
+                assert!(step.who.iter().all(|who| who.within(Size::default())), "{step}");
+                kinds.insert(step.fault.name);
+                assert!(step.who.len() < 2 || step.who[0] != step.who[1], "{step}");
             }
         }
-        assert_eq!(kinds.len(), 14, "{kinds:?}");
-        assert!(quiet > 0, "some seeds have no faults");
+        assert_eq!(kinds.len(), ALL.len(), "{kinds:?}");
+    }
+
+    #[test]
+    fn bad_lines_are_refused() {
+        for line in [
+            "",
+            "at",
+            "at 1s for 2s",
+            "at 1s for 2s melt m1",
+            "at x for 2s stop m1",
+            "at 1s for 2s stop",
+            "at 1s for 2s stop q1",
+            "at 1s for 2s cut m1",
+            "at 1s for 2s cut n1 n2",
+            "at 1s for 2s stall n1",
+            "at 1s for 2s no-volumes m1",
+            "at 1s for 2s stop m0",
+            "at 99999999999999999999h for 2s stop m1",
+        ] {
+            assert!(Step::read(line).is_err(), "{line}");
+        }
     }
 }

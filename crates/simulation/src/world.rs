@@ -1,9 +1,16 @@
 //! The executor: every task of every node in one thread, in virtual time, in an order drawn from the seed. It is what `rt`
 //! finds in place of tokio, and it knows nothing of what the tasks do.
-use crate::clock::{Clock, Nanos};
-use crate::stream::Stream;
-use crate::trace::{Line, Node, Trace};
-use crate::{guard, panics, watchdog};
+pub mod clock;
+pub mod log_capture;
+pub(crate) mod panics;
+pub mod poll_hook;
+pub mod random;
+pub mod trace;
+pub(crate) mod watchdog;
+
+use crate::world::clock::{Clock, Nanos};
+use crate::world::random::Stream;
+use crate::world::trace::{Line, Node, Trace};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
@@ -355,7 +362,7 @@ impl World {
         core.note_of(node, name, id, 0);
         drop(core);
         let waker = Waker::from(alarm);
-        let result = guard::within(|| panics::catch(|| body.as_mut().poll(&mut Context::from_waker(&waker))));
+        let result = poll_hook::within(|| panics::catch(|| body.as_mut().poll(&mut Context::from_waker(&waker))));
         let ended = !matches!(result, Ok(Poll::Pending));
         if let Err(message) = result {
             lock(&self.0).panics.push(Panicked { node, task: name, message });
@@ -517,5 +524,4 @@ impl rt::World for World {
 }
 
 #[cfg(test)]
-#[path = "world/tests.rs"]
 mod tests;

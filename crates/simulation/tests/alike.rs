@@ -1,12 +1,12 @@
 //! It does not matter whom one asks: every member of a quiet cluster answers the same bytes, and what one has taken the others show.
-use simulation::whole::{Scenario, Sheet, alike};
+use simulation::whole::{Scenario, ScenarioFile, alike};
 
 const SITE: &str = "members 3\nnodes 1\nfor 1s\nfaults none\nclocks right\nkeep all\nsessions twin\npod 4m\n\
     machine pull 50ms work 5ms failing 0 crashing 0\n";
 
 #[test]
 fn any_member_gives_the_same_answer() {
-    let sheet = Sheet::read(SITE).expect("it can be read");
+    let sheet = ScenarioFile::read(SITE).expect("it can be read");
     for seed in 1..4 {
         let found = alike(&Scenario::drawn(seed, &sheet), 400, 40);
         println!("{:?}", found.codes);

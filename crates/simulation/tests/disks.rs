@@ -1,15 +1,15 @@
 //! Disks that break their word under a whole cluster: rot and misdirected writes are noticed, what is not is survived where the member is
 //! replaced, and where a lying disk's member goes on instead the loss is seen.
 use simulation::Keep;
-use simulation::whole::faults::{Step, TRUSTED};
-use simulation::whole::{Run, Scenario, Sheet, in_fresh_thread};
+use simulation::faults::{Step, TRUSTED};
+use simulation::whole::{Run, Scenario, ScenarioFile, in_fresh_thread};
 use std::collections::BTreeMap;
 
 /// What happens around the broken disk.
 const AROUND: &str = "members 3\nnodes 1\nfor 18s\nsegment 16384\nclients 2 counters\nclients 1 past\n";
 
 fn run(seed: u64, plan: &str) -> Run {
-    let sheet = Sheet::read(&format!("{AROUND}{plan}")).expect("it can be read");
+    let sheet = ScenarioFile::read(&format!("{AROUND}{plan}")).expect("it can be read");
     in_fresh_thread(&Scenario::drawn(seed, &sheet), Keep::default())
 }
 
@@ -56,7 +56,7 @@ fn a_lying_disk_is_survived_where_its_member_is_replaced_and_seen_where_it_is_no
     let mut seen: Vec<String> = Vec::new();
     // What is lost where nobody is replaced hangs on who led and what was on its way.
     for seed in 1..41 {
-        let sheet = Sheet::read(&format!("{AROUND}{LIE}")).expect("it can be read");
+        let sheet = ScenarioFile::read(&format!("{AROUND}{LIE}")).expect("it can be read");
         let mut scenario = Scenario::drawn(seed, &sheet);
         let trusted = |step: Step| if step.fault.name == "lie" { Step { fault: &TRUSTED, ..step } } else { step };
         scenario.plan = scenario.plan.into_iter().map(trusted).collect();

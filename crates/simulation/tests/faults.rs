@@ -1,6 +1,7 @@
 //! Each kind of fault does something: the same seed with that one fault ends elsewhere than without it. What it does rightly is for the
 //! invariants.
-use simulation::whole::{Scenario, Sheet, faults, in_fresh_thread};
+use simulation::faults;
+use simulation::whole::{Scenario, ScenarioFile, in_fresh_thread};
 
 const SITE: &str = "members 3\nnodes 2\nfor 5s\norder fifo\nnetwork 1ms\ndisk 100us\npause 100ms\nsegment 16384\nkeep all\n\
     machine pull 50ms work 5ms failing 0 crashing 0\nclocks right\nclients 3 rollouts\nclients 1 counters\n";
@@ -34,7 +35,7 @@ fn outcome(kind: Option<&str>) -> String {
 
 fn run(carrier: &str, faults: &str) -> String {
     let text = format!("{SITE}sessions {carrier}\n{faults}\n");
-    let sheet = Sheet::read(&text).unwrap_or_else(|why| panic!("{text}: {why}"));
+    let sheet = ScenarioFile::read(&text).unwrap_or_else(|why| panic!("{text}: {why}"));
     let run = in_fresh_thread(&Scenario::drawn(1, &sheet), simulation::Keep::default());
     assert!(run.violations.is_empty(), "{faults}: {:?}", run.violations);
     let whole = &run.evidence;

@@ -1,9 +1,9 @@
 //! Each planted bug that the table in docs/simulation.md says is found is found, from the seed on that it names. Only with the feature
 //! `planted`.
 #![cfg(feature = "planted")]
-use api::planted::Bug;
-use simulation::whole::Sheet;
-use simulation::whole::planted::find;
+use api::injected_bugs::Bug;
+use simulation::find_bug::find;
+use simulation::whole::ScenarioFile;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -34,7 +34,7 @@ fn every_planted_bug_is_found() {
     assert!(wanted.len() >= FOUND_MIN, "the table finds {} only", wanted.len());
     let mut missed = Vec::new();
     for (bug, from) in wanted {
-        match find(Some(bug), &Sheet::default(), from, SEEDS, 2) {
+        match find(Some(bug), &ScenarioFile::default(), from, SEEDS, 2) {
             Some(found) => println!("{}: seed {}: {}", bug.name(), found.seed, found.violation.invariant),
             None => missed.push(bug.name()),
         }

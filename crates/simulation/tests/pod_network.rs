@@ -3,7 +3,7 @@ use crate::addresses::{self, Addresses};
 use futures::FutureExt as _;
 use node::network::PodNetwork as _;
 use node::runtime::SandboxSpec;
-use simulation::pod_network::SimulatedPodNetwork;
+use simulation::adapters::pod_network::SimulatedPodNetwork;
 
 #[derive(Default)]
 struct Machine {

@@ -1,7 +1,8 @@
 //! Whole clusters under storms: a fixed set of seeds with equal traces, each kind of fault alone, and planted faults that must be found.
-use simulation::faults::{Action, Step};
-use simulation::scenario::{Planted, Scenario};
-use simulation::{Options, Report, run};
+use simulation::members_only::faults::{Action, Step};
+use simulation::members_only::scenario::{Planted, Scenario};
+use simulation::run;
+use simulation::{Options, Report};
 
 fn told(report: &Report) -> String {
     let failures: Vec<String> = report.failures.iter().map(ToString::to_string).collect();

@@ -1,6 +1,7 @@
 //! Whole clusters under storms: seeds that draw everything, every scenario file, every seed that once failed, and equal traces in two
 //! processes.
-use simulation::whole::{Options, Report, Scenario, Sheet, Size, in_fresh_thread, run};
+use simulation::whole::run;
+use simulation::whole::{Options, Report, Scenario, ScenarioFile, Size, in_fresh_thread};
 use std::path::PathBuf;
 
 /// Seeds that are run in two processes.
@@ -32,7 +33,8 @@ fn files(folder: &str) -> Vec<(PathBuf, String)> {
 
 #[test]
 fn whole_clusters_under_storms() {
-    let report = told(Options { seeds: 12, from_seed: 1, sheet: Sheet::of(Size::default()), ..Options::default() });
+    let report =
+        told(Options { seeds: 12, from_seed: 1, sheet: ScenarioFile::of(Size::default()), ..Options::default() });
     assert!(report.passed(), "{report}");
     assert!(report.faults > 20, "{report}");
 }
@@ -43,7 +45,7 @@ fn every_scenario_file() {
     assert!(scenarios.len() > 5, "{scenarios:?}");
     for (path, text) in scenarios {
         println!("{}", path.display());
-        let mut sheet = Sheet::read(&text).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+        let mut sheet = ScenarioFile::read(&text).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
         sheet.size.span = sheet.size.span.min(SPAN_MAX);
         let report = told(Options { seeds: 2, from_seed: 1, sheet, ..Options::default() });
         assert!(report.passed(), "{}: {report}", path.display());
@@ -58,7 +60,7 @@ fn every_seed_that_once_failed() {
         println!("{}", path.display());
         let seed = text.strip_prefix("# seed ").and_then(|rest| rest.split(':').next()?.parse().ok());
         let from_seed = seed.unwrap_or_else(|| panic!("{} does not begin with `# seed N:`", path.display()));
-        let sheet = Sheet::read(&text).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+        let sheet = ScenarioFile::read(&text).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
         let report = told(Options { seeds: 1, from_seed, sheet, ..Options::default() });
         assert!(report.passed(), "{}: {report}", path.display());
     }

@@ -2,10 +2,10 @@
 //! replays to the same bytes under every later binary. It never reads a clock, a random number or a disk.
 use crate::state::{Kept, State};
 use api::command::{Change, Command, CommandId, Condition, Entry, Outcome, Refusal, Write};
-use api::event::{Act, Event};
+use api::injected_bugs::{Bug, injected};
 use api::object::{Object, Uid};
-use api::planted::{Bug, planted};
 use api::revision::{Millis, Revision};
+use api::watch_event::{EventType, WatchEvent};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub struct Applied {
     /// One for each command, in order.
     pub outcomes: Vec<Outcome>,
     /// One for each revision, in order.
-    pub events: Vec<Arc<Event>>,
+    pub events: Vec<Arc<WatchEvent>>,
 }
 
 /// Folds the entry at log index `index` into `state`.
@@ -50,7 +50,7 @@ fn command_once(
     index: u64,
     number: usize,
     command: &Command,
-    events: &mut Vec<Arc<Event>>,
+    events: &mut Vec<Arc<WatchEvent>>,
 ) -> Outcome {
     if let Some(first) = outcome(state, command.id) {
         return first;
@@ -77,10 +77,10 @@ fn check(state: &State, command: &Command) -> Result<Vec<Option<Arc<Object>>>, (
         }
         let current = state.view.get_key(&write.key);
         let refusal = match (write.condition, current) {
-            (Condition::Absent, Some(_)) if !planted(Bug::CreatesOver) => Some(Refusal::Exists),
+            (Condition::Absent, Some(_)) if !injected(Bug::CreatesOver) => Some(Refusal::Exists),
             (Condition::Exists | Condition::Revision(_), None) => Some(Refusal::NotFound),
             (Condition::Revision(wanted), Some(object))
-                if object.revision != wanted && !planted(Bug::IgnoresRevision) =>
+                if object.revision != wanted && !injected(Bug::IgnoresRevision) =>
             {
                 Some(Refusal::Conflict { current: object.revision })
             }
@@ -100,7 +100,7 @@ fn perform(
     (index, number): (u64, usize),
     command: &Command,
     befores: Vec<Option<Arc<Object>>>,
-    events: &mut Vec<Arc<Event>>,
+    events: &mut Vec<Arc<WatchEvent>>,
 ) -> Outcome {
     let first = state.view.revision.next();
     let mut objects = Vec::with_capacity(command.writes.len());
@@ -119,18 +119,18 @@ fn perform(
                 let key = before.as_ref().map_or_else(|| state.shared(&write.key), |before| before.key.clone());
                 let object = Arc::new(body.join(key, uid, created, revision));
                 state.insert(object.clone(), before.as_ref());
-                (if before.is_some() { Act::Modified } else { Act::Added }, object)
+                (if before.is_some() { EventType::Modified } else { EventType::Added }, object)
             }
             Change::Delete => {
                 // `check` saw to it that a deletion has an object, unless it asked for Absent, which is then a no-op.
                 let Some(before) = &before else { continue };
                 state.remove(before);
-                (Act::Deleted, Arc::new(before.at(revision)))
+                (EventType::Deleted, Arc::new(before.at(revision)))
             }
         };
         state.view.revision = revision;
         objects.push(object.clone());
-        events.push(Arc::new(Event { act, revision, time: state.view.time, object, before }));
+        events.push(Arc::new(WatchEvent { act, revision, time: state.view.time, object, before }));
     }
     Outcome::Done { first, last: state.view.revision, objects }
 }
@@ -147,7 +147,7 @@ fn unchanged(before: &Object, write: &Write) -> bool {
 
 /// An identity from the log position: the same on every member and in every replay (RFC 9562, version 8).
 fn uid(time: Millis, index: u64, number: usize, position: usize) -> Uid {
-    let index = if planted(Bug::UidsByTime) { 0 } else { index };
+    let index = if injected(Bug::UidsByTime) { 0 } else { index };
     let mut hasher = blake3::Hasher::new();
     for part in [time.0, index, number as u64, position as u64] {
         hasher.update(&part.to_le_bytes());

@@ -3,14 +3,14 @@
 //!
 //! Keys: `m` the summary; `o` resource NUL namespace NUL name: an object; `k` number: an outcome. Numbers in keys are big endian, in
 //! values little endian.
-use crate::at_rest::{self, Malformed, Parts};
+use crate::encoding::{self, Malformed, Parts};
 use crate::limits::{CHECKPOINT_BATCH_BYTES, CHECKPOINT_CACHE_BYTES, CHECKPOINT_OPEN_BYTES};
-use crate::log::frame::Chain;
+use crate::log::frame::ChainHash;
 use crate::state::State;
 use crate::view::StateHash;
 use api::command::CommandId;
-use api::key::Key;
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
 use rocksdb::{BlockBasedOptions, Cache, DB, Direction, IteratorMode, LogLevel, Options, WriteBatch, WriteOptions};
 use std::path::Path;
@@ -114,7 +114,7 @@ impl Checkpoint {
     ///
     /// # Errors
     /// If what was saved is damaged; call `clear`, and fold the log from its start.
-    pub fn load(&mut self) -> Result<Option<(State, Chain, Vec<u8>)>, CheckpointError> {
+    pub fn load(&mut self) -> Result<Option<(State, ChainHash, Vec<u8>)>, CheckpointError> {
         let Some(summary) = self.database.get_pinned(SUMMARY)? else { return Ok(None) };
         let mut parts = Parts(&summary);
         if parts.u32()? != VERSION {
@@ -125,7 +125,7 @@ impl Checkpoint {
         }
         let (index, revision, time) = (parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
         let wanted = StateHash(parts.u128()?);
-        let chain = Chain(parts.u128()?.to_le_bytes());
+        let chain = ChainHash(parts.u128()?.to_le_bytes());
         let gone = parts.u64()?;
         let note = parts.part()?.to_vec();
         let mut state = State::default();
@@ -135,7 +135,7 @@ impl Checkpoint {
                 break;
             }
             let mut parts = Parts(&value);
-            let object = at_rest::object(&mut parts)?;
+            let object = encoding::object(&mut parts)?;
             parts.end()?;
             let key = state.shared(&object.key);
             state.insert(Arc::new(Object { key, ..object }), None);
@@ -147,7 +147,7 @@ impl Checkpoint {
             }
             let mut parts = Parts(&value);
             let (id, time) = (CommandId(parts.u128()?), Millis(parts.u64()?));
-            state.outcomes.restore(id, at_rest::kept(&mut parts)?, time);
+            state.outcomes.restore(id, encoding::kept(&mut parts)?, time);
         }
         state.outcomes.gone = gone;
         state.view.restored(index, revision, time);
@@ -164,13 +164,13 @@ impl Checkpoint {
     ///
     /// # Errors
     /// If the database fails; what was saved before is then still there, or nothing.
-    pub fn save(&mut self, state: &State, chain: Chain, note: &[u8]) -> Result<(), CheckpointError> {
+    pub fn save(&mut self, state: &State, chain: ChainHash, note: &[u8]) -> Result<(), CheckpointError> {
         let mut writer = Writer { database: &self.database, batch: WriteBatch::default(), split: false };
         for (before, after) in self.saved.view.diff(&state.view) {
             match (before, after) {
                 (_, Some(after)) => {
                     let mut value = Vec::with_capacity(after.bytes.len() + 256);
-                    at_rest::put_object(&mut value, after);
+                    encoding::put_object(&mut value, after);
                     writer.batch.put(object_key(&after.key), value);
                 }
                 (Some(before), None) => writer.batch.delete(object_key(&before.key)),
@@ -189,7 +189,7 @@ impl Checkpoint {
             let Some(kept) = new.by_id.get(id) else { continue };
             let mut value = id.0.to_le_bytes().to_vec();
             value.extend_from_slice(&time.0.to_le_bytes());
-            at_rest::put_kept(&mut value, kept);
+            encoding::put_kept(&mut value, kept);
             writer.batch.put(outcome_key(number), value);
             writer.relieve()?;
         }
@@ -249,7 +249,7 @@ fn unlogged() -> WriteOptions {
     options
 }
 
-fn summary(state: &State, chain: Chain, note: &[u8]) -> Vec<u8> {
+fn summary(state: &State, chain: ChainHash, note: &[u8]) -> Vec<u8> {
     let view = &state.view;
     let mut value = VERSION.to_le_bytes().to_vec();
     value.push(1);
@@ -259,7 +259,7 @@ fn summary(state: &State, chain: Chain, note: &[u8]) -> Vec<u8> {
     value.extend_from_slice(&view.hash.0.to_le_bytes());
     value.extend_from_slice(&chain.0);
     value.extend_from_slice(&state.outcomes.gone.to_le_bytes());
-    at_rest::put(&mut value, note);
+    encoding::put(&mut value, note);
     value
 }
 

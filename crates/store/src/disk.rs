@@ -2,7 +2,7 @@
 //! it holds no files itself. `real` is the machine's, `memory` forgets, the simulation's twin tears, loses and fills; `exam` holds both to the same word.
 use std::time::Duration;
 
-pub mod exam;
+pub mod contract_tests;
 pub mod memory;
 #[cfg(feature = "files")]
 pub mod real;

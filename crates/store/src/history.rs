@@ -1,16 +1,16 @@
 //! The past: the view at any revision or moment in retention, and the events after any revision, by folding the log again from the
 //! nearest state that is kept. It keeps a bounded number of states, reads the log through its reader, and changes nothing in it.
-use crate::bases::{self, Base, Place};
+use crate::base_snapshot::{self, BaseSnapshot, Place};
 use crate::limits::{ROOT_EVERY, ROOTS_BYTES_MAX, ROOTS_MAX, VISITED_MAX};
 use crate::log::frame::Kind;
 use crate::log::reader::Reader;
 use crate::log::{Log, Retention};
+use crate::log_replay::{HistoryError, LogReplay};
 use crate::state::State;
 use crate::timeline::Timeline;
 use crate::view::View;
-use crate::walk::{HistoryError, Walk};
-use api::event::Event;
 use api::revision::{Millis, Revision};
+use api::watch_event::WatchEvent;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -41,7 +41,7 @@ impl History {
     /// # Errors
     /// If the directory cannot be read.
     pub fn open(reader: Reader) -> Result<Self, HistoryError> {
-        let bases = bases::list(&*reader.disk)?;
+        let bases = base_snapshot::list(&*reader.disk)?;
         Ok(Self { reader, kept: Arc::new(Mutex::new(Kept { bases, ..Kept::default() })) })
     }
 
@@ -50,7 +50,7 @@ impl History {
     }
 
     /// Called by the one writer after each entry (or the few of one batch), with what they did. Cheap.
-    pub fn note(&self, state: &State, events: &[Arc<Event>]) {
+    pub fn note(&self, state: &State, events: &[Arc<WatchEvent>]) {
         let mut kept = self.kept();
         kept.applied = state.view.index;
         kept.timeline.note(state);
@@ -90,7 +90,7 @@ impl History {
             return Ok(best);
         }
         for place in bases.into_iter().rev().filter(|place| place.index + 1 >= start) {
-            let Base { state, .. } = bases::read(&self.reader.disk, place)?;
+            let BaseSnapshot { state, .. } = base_snapshot::read(&self.reader.disk, place)?;
             if fits(&state.view) {
                 return Ok(state);
             }
@@ -121,25 +121,25 @@ impl History {
     ///
     /// # Errors
     /// `Rootless` if there is neither.
-    pub fn beginning(&self) -> Result<Base, HistoryError> {
+    pub fn beginning(&self) -> Result<BaseSnapshot, HistoryError> {
         let start = self.reader.start();
         if start == 0 {
-            return Ok(Base::default());
+            return Ok(BaseSnapshot::default());
         }
         let place = self.kept().bases.iter().copied().find(|place| place.index + 1 >= start);
         let place = place.ok_or(HistoryError::Rootless)?;
-        bases::read(&self.reader.disk, place)
+        base_snapshot::read(&self.reader.disk, place)
     }
 
     /// The newest state on disk that stands no later than at `index` and that the log goes on from.
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn base_before(&self, index: u64) -> Result<Option<Base>, HistoryError> {
+    pub fn base_before(&self, index: u64) -> Result<Option<BaseSnapshot>, HistoryError> {
         let start = self.reader.start();
         let fits = |place: &&Place| place.index <= index && place.index + 1 >= start;
         let place = self.kept().bases.iter().rev().find(fits).copied();
-        place.map(|place| bases::read(&self.reader.disk, place)).transpose()
+        place.map(|place| base_snapshot::read(&self.reader.disk, place)).transpose()
     }
 
     /// The view after the entry that made `revision`; `None` if no entry has made it yet.
@@ -176,7 +176,7 @@ impl History {
     ///
     /// # Errors
     /// `Before` if it is older than what is retained.
-    pub fn walk_after(&self, revision: Revision) -> Result<Walk, HistoryError> {
+    pub fn walk_after(&self, revision: Revision) -> Result<LogReplay, HistoryError> {
         let mut walk = self.walk_from(&|view| view.revision <= revision)?;
         walk.seek(revision)?;
         Ok(walk)
@@ -186,7 +186,7 @@ impl History {
     ///
     /// # Errors
     /// `Before` if it is older than what is retained.
-    pub fn walk_before(&self, revision: Revision) -> Result<Walk, HistoryError> {
+    pub fn walk_before(&self, revision: Revision) -> Result<LogReplay, HistoryError> {
         self.walk_from(&|view| view.revision < revision.max(Revision(1)))
     }
 
@@ -196,9 +196,9 @@ impl History {
         self.kept().applied
     }
 
-    fn walk_from(&self, fits: &dyn Fn(&View) -> bool) -> Result<Walk, HistoryError> {
+    fn walk_from(&self, fits: &dyn Fn(&View) -> bool) -> Result<LogReplay, HistoryError> {
         let state = self.nearest(fits)?;
-        Ok(Walk::new(self.reader.clone(), state, self.applied()))
+        Ok(LogReplay::new(self.reader.clone(), state, self.applied()))
     }
 
     fn visited(&self, state: &State) {
@@ -213,8 +213,8 @@ impl History {
     ///
     /// # Errors
     /// If the disk fails; nothing is then kept.
-    pub fn save_base(&self, base: &Base) -> Result<(), HistoryError> {
-        let place = bases::save(&self.reader.disk, base)?;
+    pub fn save_base(&self, base: &BaseSnapshot) -> Result<(), HistoryError> {
+        let place = base_snapshot::save(&self.reader.disk, base)?;
         let mut kept = self.kept();
         kept.bases.retain(|other| *other != place);
         kept.bases.push(place);
@@ -228,7 +228,7 @@ impl History {
     /// If it cannot be looked at.
     pub fn base_bytes(&self) -> Result<u64, HistoryError> {
         let newest = self.kept().bases.last().copied();
-        Ok(newest.map_or(Ok(0), |place| bases::bytes(&*self.reader.disk, place))?)
+        Ok(newest.map_or(Ok(0), |place| base_snapshot::bytes(&*self.reader.disk, place))?)
     }
 
     /// Takes away the oldest of the log as `Log::retire` does, but never what the newest base needs, and then the bases that
@@ -243,7 +243,7 @@ impl History {
         let mut useless = self.kept().bases.clone();
         useless.retain(|place| place.index + 1 < start);
         for place in useless {
-            bases::remove(&*self.reader.disk, place)?;
+            base_snapshot::remove(&*self.reader.disk, place)?;
             self.kept().bases.retain(|base| *base != place);
         }
         Ok(gone)

@@ -1,15 +1,15 @@
 //! The past and the present: the fold, views, publishing, watch, the log and its history, replay. It thinks: its only
 //! touch of the world is the real disk and RocksDB behind the feature `disk`. It knows nothing of Raft, HTTP or who is asking.
 pub mod apply;
-mod at_rest;
-pub mod bases;
+pub mod base_snapshot;
 #[cfg(feature = "disk")]
 pub mod checkpoint;
 pub mod disk;
-pub mod handover;
+mod encoding;
 pub mod history;
 pub mod limits;
 pub mod log;
+pub mod log_replay;
 pub mod publish;
 pub mod replay;
 pub mod snapshot;
@@ -17,5 +17,5 @@ pub mod state;
 mod sync;
 mod timeline;
 pub mod view;
-pub mod walk;
 pub mod watch;
+pub mod work_queue;

@@ -3,8 +3,8 @@
 use crate::disk::Disk;
 use crate::limits::{FRAME_BYTES_MAX, LOG_CACHE_BYTES, SEGMENT_BYTES, VOTE_BYTES_MAX};
 use crate::log::error::LogError;
-use crate::log::frame::{Chain, Frame, Position};
-use crate::log::ledger::{Batch, Offsets, Segment};
+use crate::log::frame::{ChainHash, Frame, Position};
+use crate::log::index::{Batch, Offsets, Segment};
 use crate::log::reader::Reader;
 use api::revision::Millis;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,11 +12,11 @@ use std::time::Duration;
 
 pub mod error;
 pub mod frame;
-mod ledger;
+mod index;
 pub mod reader;
 mod recovery;
 mod segment;
-mod tear;
+mod torn_write;
 
 /// How a log is kept.
 #[derive(Clone, Copy, Debug)]
@@ -163,14 +163,14 @@ impl Log {
         }
         if next < ledger.now.next {
             let (last, time, chain) =
-                before.map_or((None, 0, Chain::default()), |(last, time, chain)| (Some(last), time, chain));
+                before.map_or((None, 0, ChainHash::default()), |(last, time, chain)| (Some(last), time, chain));
             ledger.truncate(last, time, chain);
         }
         Ok(())
     }
 
     /// Position, stamp and chain of the entry that a truncation leaves last.
-    fn before_cut(&self, last: u64) -> Result<Option<(Position, u64, Chain)>, LogError> {
+    fn before_cut(&self, last: u64) -> Result<Option<(Position, u64, ChainHash)>, LogError> {
         {
             let ledger = self.reader.ledger();
             let floor = ledger.segments.iter().rev().find(|segment| segment.opening.next == last + 1);
@@ -189,7 +189,7 @@ impl Log {
     ///
     /// # Errors
     /// `Failed` after an earlier error.
-    pub fn purge(&self, upto: Position, chain: Option<Chain>) -> Result<(), LogError> {
+    pub fn purge(&self, upto: Position, chain: Option<ChainHash>) -> Result<(), LogError> {
         let mut ledger = self.reader.ledger();
         ledger.healthy()?;
         ledger.purge(upto, chain.unwrap_or_default());
@@ -293,7 +293,7 @@ impl Log {
             let name = {
                 let mut ledger = self.reader.ledger();
                 let first = ledger.segments.remove(0);
-                ledger.start = ledger::Ledger::first_readable(&ledger.segments).max(ledger.start);
+                ledger.start = index::LogIndex::first_readable(&ledger.segments).max(ledger.start);
                 first.name
             };
             self.reader.disk.remove(&name)?;

@@ -1,18 +1,18 @@
 //! Sailing the voyage again: a log folded from a directory to a view, its hash chain verified, and its entries as lines to be read.
 //! It trusts nothing but the log's bytes, and decides nothing.
-use crate::bases::Base;
+use crate::base_snapshot::BaseSnapshot;
 use crate::disk::Disk;
 use crate::history::History;
 use crate::limits::DIFFERENCES_MAX;
-use crate::log::frame::{Chain, Kind};
+use crate::log::frame::{ChainHash, Kind};
 use crate::log::{Log, Options};
+use crate::log_replay::{HistoryError, LogReplay};
 use crate::state::State;
-use crate::walk::{HistoryError, Walk};
 use api::command::{Command, CommandId, Outcome, Refusal};
-use api::event::{Act, Event};
-use api::key::Key;
+use api::object::key::Key;
 use api::record;
 use api::revision::{Millis, Revision};
+use api::watch_event::{EventType, WatchEvent};
 use bytes::Bytes;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub struct Replayed {
     pub state: State,
     /// The log's hash at the last entry folded.
-    pub chain: Chain,
+    pub chain: ChainHash,
     pub entries: u64,
 }
 
@@ -41,14 +41,18 @@ pub fn open(disk: Arc<dyn Disk>) -> Result<Log, HistoryError> {
 ///
 /// # Errors
 /// `Before` if the log no longer has its start and no `from` is given; `Chain` if an entry was changed after it was written.
-pub fn replay(log: &Log, from: Option<Base>, done: &mut dyn FnMut(&State) -> bool) -> Result<Replayed, HistoryError> {
+pub fn replay(
+    log: &Log,
+    from: Option<BaseSnapshot>,
+    done: &mut dyn FnMut(&State) -> bool,
+) -> Result<Replayed, HistoryError> {
     let reader = log.reader();
     let (state, mut chain) = match (from, reader.start()) {
         (Some(from), _) => (from.state, from.chain),
-        (None, 0) => (State::default(), Chain::default()),
+        (None, 0) => (State::default(), ChainHash::default()),
         (None, _) => return Err(HistoryError::Before { oldest: History::open(reader.clone())?.oldest() }),
     };
-    let mut walk = Walk::new(reader.clone(), state, u64::MAX);
+    let mut walk = LogReplay::new(reader.clone(), state, u64::MAX);
     let mut entries = 0;
     while !done(walk.state()) {
         let Some(step) = walk.step()? else { break };
@@ -69,7 +73,7 @@ pub struct Line {
     pub leader: u64,
     pub time: Millis,
     pub kind: Kind,
-    pub chain: Chain,
+    pub chain: ChainHash,
     /// Raft's membership, in consensus' own bytes; empty in entries of other kinds.
     pub membership: Bytes,
     /// The revisions it made: first and last; `None` if it changed nothing.
@@ -105,7 +109,7 @@ pub enum LineResult {
 /// One object that a command changed.
 #[derive(Clone, Debug)]
 pub struct ChangeLine {
-    pub act: Act,
+    pub act: EventType,
     pub key: Key,
     pub revision: Revision,
     /// JSON pointers (RFC 6901) of what differs, at most `DIFFERENCES_MAX`; empty for what was added or deleted.
@@ -114,13 +118,13 @@ pub struct ChangeLine {
 
 /// Goes through the log and gives each entry as a line.
 pub struct Lines {
-    walk: Walk,
+    walk: LogReplay,
 }
 
 impl Lines {
     /// Lines of what `walk` passes.
     #[must_use]
-    pub fn new(walk: Walk) -> Self {
+    pub fn new(walk: LogReplay) -> Self {
         Self { walk }
     }
 
@@ -130,7 +134,7 @@ impl Lines {
     /// `Before` if it no longer has its start: give a walk from a base.
     pub fn of(log: &Log) -> Result<Self, HistoryError> {
         match log.reader().start() {
-            0 => Ok(Self::new(Walk::new(log.reader().clone(), State::default(), u64::MAX))),
+            0 => Ok(Self::new(LogReplay::new(log.reader().clone(), State::default(), u64::MAX))),
             _ => Err(HistoryError::Before { oldest: History::open(log.reader().clone())?.oldest() }),
         }
     }
@@ -177,7 +181,7 @@ impl Iterator for Lines {
     }
 }
 
-fn command_line(command: &Command, outcome: &Outcome, again: bool, events: &[Arc<Event>]) -> CommandLine {
+fn command_line(command: &Command, outcome: &Outcome, again: bool, events: &[Arc<WatchEvent>]) -> CommandLine {
     let (result, made) = match outcome {
         _ if again => (LineResult::Again, None),
         Outcome::Done { first, last, .. } => (LineResult::Done, Some(*first..=*last)),
@@ -196,9 +200,9 @@ fn command_line(command: &Command, outcome: &Outcome, again: bool, events: &[Arc
     }
 }
 
-fn change_line(event: &Event) -> ChangeLine {
+fn change_line(event: &WatchEvent) -> ChangeLine {
     let mut changed = Vec::new();
-    if let (Act::Modified, Some(before)) = (event.act, &event.before) {
+    if let (EventType::Modified, Some(before)) = (event.act, &event.before) {
         differences(&before.value(), &event.object.value(), &mut String::new(), &mut changed);
     }
     ChangeLine { act: event.act, key: event.object.key.clone(), revision: event.revision, changed }

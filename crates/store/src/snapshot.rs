@@ -3,9 +3,9 @@
 //!
 //! `RUTTERSN`, version u32, zeros u32, then blocks: length u32, crc32c u32, payload. The first block is the summary (index, revision,
 //! time, state hash, chain, objects, outcomes, outcomes gone), then come blocks of objects, then of outcomes, each filled in order.
-use crate::at_rest::{self, Malformed, Parts};
+use crate::encoding::{self, Malformed, Parts};
 use crate::limits::SNAPSHOT_BLOCK_BYTES_MAX;
-use crate::log::frame::Chain;
+use crate::log::frame::ChainHash;
 use crate::state::State;
 use crate::view::StateHash;
 use api::command::CommandId;
@@ -70,7 +70,7 @@ impl From<Malformed> for SnapshotError {
 ///
 /// # Errors
 /// Those of `out`.
-pub fn write(state: &State, chain: Chain, out: &mut dyn Write) -> io::Result<()> {
+pub fn write(state: &State, chain: ChainHash, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(&MAGIC)?;
     out.write_all(&VERSION.to_le_bytes())?;
     out.write_all(&[0; 4])?;
@@ -88,7 +88,7 @@ pub fn write(state: &State, chain: Chain, out: &mut dyn Write) -> io::Result<()>
     write_block(out, &summary)?;
     let mut block = Vec::with_capacity(BLOCK_BYTES * 2);
     for object in view.all() {
-        at_rest::put_object(&mut block, object);
+        encoding::put_object(&mut block, object);
         flush_block(out, &mut block, BLOCK_BYTES)?;
     }
     flush_block(out, &mut block, 1)?;
@@ -96,7 +96,7 @@ pub fn write(state: &State, chain: Chain, out: &mut dyn Write) -> io::Result<()>
         block.extend_from_slice(&id.0.to_le_bytes());
         block.extend_from_slice(&time.0.to_le_bytes());
         let kept = state.outcomes.by_id.get(id).expect("each id in order has its outcome");
-        at_rest::put_kept(&mut block, kept);
+        encoding::put_kept(&mut block, kept);
         flush_block(out, &mut block, BLOCK_BYTES)?;
     }
     flush_block(out, &mut block, 1)
@@ -121,7 +121,7 @@ fn write_block(out: &mut dyn Write, block: &[u8]) -> io::Result<()> {
 ///
 /// # Errors
 /// If a byte is not what was written.
-pub fn read(input: &mut dyn Read) -> Result<(State, Chain), SnapshotError> {
+pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
     let mut lead = [0; 16];
     input.read_exact(&mut lead)?;
     let timed = lead[8..12] == VERSION.to_le_bytes();
@@ -132,12 +132,12 @@ pub fn read(input: &mut dyn Read) -> Result<(State, Chain), SnapshotError> {
     let mut parts = Parts(&summary);
     let (index, revision, time) = (parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
     let wanted = StateHash(parts.u128()?);
-    let chain = Chain(parts.u128()?.to_le_bytes());
+    let chain = ChainHash(parts.u128()?.to_le_bytes());
     let (objects, outcomes, gone) = (parts.u64()?, parts.u64()?, parts.u64()?);
     parts.end()?;
     let mut state = State::default();
     read_items(input, objects, &mut |parts| {
-        let object = at_rest::object(parts)?;
+        let object = encoding::object(parts)?;
         let key = state.shared(&object.key);
         state.insert(Arc::new(api::object::Object { key, ..object }), None);
         Ok(())
@@ -148,7 +148,7 @@ pub fn read(input: &mut dyn Read) -> Result<(State, Chain), SnapshotError> {
     read_items(input, outcomes, &mut |parts| {
         let id = CommandId(parts.u128()?);
         let kept_at = if timed { Millis(parts.u64()?) } else { time };
-        state.outcomes.restore(id, at_rest::kept(parts)?, kept_at);
+        state.outcomes.restore(id, encoding::kept(parts)?, kept_at);
         Ok(())
     })?;
     state.outcomes.gone = gone;
@@ -209,8 +209,8 @@ mod tests {
         state.view.restored(5, Revision(3), Millis(70));
         state.outcomes.restore(CommandId(9), Kept::Done { first: Revision(1), last: Revision(3) }, Millis(70));
         let mut bytes = Vec::new();
-        write(&state, Chain([3; 16]), &mut bytes).expect("writes");
-        let same = |(read, _): (State, Chain)| assert_eq!(read.outcomes, state.outcomes);
+        write(&state, ChainHash([3; 16]), &mut bytes).expect("writes");
+        let same = |(read, _): (State, ChainHash)| assert_eq!(read.outcomes, state.outcomes);
         same(read(&mut &bytes[..]).expect("reads"));
         // The last block holds the one outcome: its id, then its time, which is taken out.
         let item = bytes.len() - (16 + 8 + 1 + 4 + 8 + 8 + 4);

@@ -1,9 +1,9 @@
 //! What the fold changes: the newest view, and the outcomes kept for retries. One writer holds it; readers get its views.
 use crate::view::{INDEXED_FIELDS, Kind, View, place};
 use api::command::{CommandId, Refusal};
-use api::key::Key;
 use api::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
 use std::cmp::Ordering;
 use std::sync::Arc;

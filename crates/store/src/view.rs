@@ -1,5 +1,5 @@
 //! The present at one revision: immutable, cloned in O(1), read without locks. It offers no way to change anything.
-use api::key::Key;
+use api::object::key::Key;
 use api::object::{Object, Uid};
 use api::revision::{Millis, Revision};
 use imbl::OrdMap;
@@ -205,10 +205,10 @@ impl View {
 
     /// The objects of `resources`, to be compared with those of another view.
     #[must_use]
-    pub fn part(&self, resources: &[&'static str]) -> Part {
+    pub fn part(&self, resources: &[&'static str]) -> ResourceSubset {
         let objects =
             |resource: &str| self.kinds.get(resource).map_or_else(|| EMPTY.clone(), |kind| kind.objects.clone());
-        Part { objects: resources.iter().map(|resource| (*resource, objects(resource))).collect() }
+        ResourceSubset { objects: resources.iter().map(|resource| (*resource, objects(resource))).collect() }
     }
 
     /// The hash computed anew from all objects; it equals `hash` unless memory or code is at fault.
@@ -229,7 +229,7 @@ impl View {
 }
 
 /// What admission looks up.
-impl api::admission::request::Cluster for View {
+impl api::admission::request::ObjectReader for View {
     fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Arc<Object>> {
         self.get(resource, namespace, name).cloned()
     }
@@ -241,11 +241,11 @@ impl api::admission::request::Cluster for View {
 
 /// The objects of some resources at one revision. It keeps nothing else of its view in memory.
 #[derive(Clone, Debug, Default)]
-pub struct Part {
+pub struct ResourceSubset {
     objects: Vec<(&'static str, Objects)>,
 }
 
-impl Part {
+impl ResourceSubset {
     /// Whether nothing of it has changed in `view`, in O(resources). It may say no of what was changed back.
     #[must_use]
     pub fn is_of(&self, view: &View) -> bool {

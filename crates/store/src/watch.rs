@@ -2,10 +2,10 @@
 //! to; a slow watcher costs a cursor, never a queue. It knows wakers, not a runtime, and never keeps the writer waiting on a reader.
 use crate::limits::{RING_BYTES_MAX, RING_EVENTS_MAX, TOPICS_SWEPT, WATCH_BATCH_BYTES};
 use crate::sync::{AtomicU64, Mutex, MutexGuard};
-use api::event::Event;
+use api::injected_bugs::{Bug, injected};
 use api::object::Object;
-use api::planted::{Bug, planted};
 use api::revision::Revision;
+use api::watch_event::WatchEvent;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 
 /// What a watcher wants: all events of a resource, or those of one namespace, name, or field value, before or after the change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Interest {
+pub struct WatchFilter {
     /// `None`: of every resource (deciders).
     pub resource: Option<Arc<str>>,
     pub namespace: Option<Arc<str>>,
@@ -22,9 +22,9 @@ pub struct Interest {
     pub field: Option<(Arc<str>, Arc<str>)>,
 }
 
-impl Interest {
+impl WatchFilter {
     #[must_use]
-    pub fn wants(&self, event: &Event) -> bool {
+    pub fn wants(&self, event: &WatchEvent) -> bool {
         let key = &event.object.key;
         let is = |want: &Option<Arc<str>>, have: &Arc<str>| want.as_ref().is_none_or(|want| want == have);
         is(&self.resource, &key.resource)
@@ -39,7 +39,7 @@ impl Interest {
 
 /// The watcher's cursor lies before what is in memory; it must read on from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Behind {
+pub struct RevisionTooOld {
     /// The oldest revision after which events can be given from memory.
     pub oldest: Revision,
 }
@@ -63,12 +63,12 @@ struct Registry {
     recent: Ring,
     /// Events kept in `recent`.
     events_max: usize,
-    topics: BTreeMap<Interest, Arc<Topic>>,
+    topics: BTreeMap<WatchFilter, Arc<Topic>>,
     /// Which parts of an interest are in use, and by how many topics: only these are looked up for an event.
     shapes: BTreeMap<Shape, usize>,
     watchers: u64,
     /// The topic after which the next sweep begins.
-    swept: Option<Interest>,
+    swept: Option<WatchFilter>,
 }
 
 impl Default for Registry {
@@ -106,7 +106,7 @@ struct TopicState {
 struct Ring {
     /// It holds every event after this revision.
     after: Revision,
-    events: VecDeque<Arc<Event>>,
+    events: VecDeque<Arc<WatchEvent>>,
     /// Of the objects that the events brought; what they replaced, an earlier event brought.
     bytes: usize,
 }
@@ -116,17 +116,17 @@ impl Ring {
         Self { after, ..Self::default() }
     }
 
-    fn push(&mut self, event: Arc<Event>) {
+    fn push(&mut self, event: Arc<WatchEvent>) {
         self.bytes += event.object.bytes.len();
         self.events.push_back(event);
     }
 
-    fn push_before(&mut self, event: Arc<Event>) {
+    fn push_before(&mut self, event: Arc<WatchEvent>) {
         self.bytes += event.object.bytes.len();
         self.events.push_front(event);
     }
 
-    fn after(&self, revision: Revision) -> impl DoubleEndedIterator<Item = &Arc<Event>> {
+    fn after(&self, revision: Revision) -> impl DoubleEndedIterator<Item = &Arc<WatchEvent>> {
         // A watcher that keeps up lacks at most the newest event, and needs no search.
         let lacking = self.events.iter().rev().take(2).position(|event| event.revision <= revision);
         let search = || self.events.partition_point(|event| event.revision <= revision);
@@ -137,7 +137,7 @@ impl Ring {
         while gone(self) {
             let Some(event) = self.events.pop_front() else { return };
             self.bytes -= event.object.bytes.len();
-            if !planted(Bug::RingForgetsItsStart) {
+            if !injected(Bug::RingForgetsItsStart) {
                 self.after = event.revision;
             }
         }
@@ -153,7 +153,7 @@ impl Ring {
 pub struct Watcher {
     shared: Arc<Shared>,
     topic: Arc<Topic>,
-    interest: Interest,
+    interest: WatchFilter,
     id: u64,
     cursor: Revision,
 }
@@ -161,7 +161,7 @@ pub struct Watcher {
 /// What a watcher is given: events it wants, and how far it has now seen.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    pub events: Vec<Arc<Event>>,
+    pub events: Vec<Arc<WatchEvent>>,
     /// Every event up to here that it wants has been given.
     pub through: Revision,
 }
@@ -184,7 +184,7 @@ impl Hub {
     }
 
     /// Called by the one writer, after the view of `through` is published.
-    pub fn publish(&self, events: &[Arc<Event>], through: Revision) {
+    pub fn publish(&self, events: &[Arc<WatchEvent>], through: Revision) {
         let mut registry = lock(&self.shared.registry);
         let events_max = registry.events_max;
         let mut woken = Vec::new();
@@ -197,7 +197,7 @@ impl Hub {
                 let mut state = lock(&topic.state);
                 state.ring.push(event.clone());
                 state.ring.drop_up_to(registry.recent.after);
-                if planted(Bug::WakesOne) {
+                if injected(Bug::WakesOne) {
                     woken.extend(state.waiting.pop_first().map(|(_, waker)| waker));
                     continue;
                 }
@@ -229,10 +229,10 @@ impl Hub {
     ///
     /// # Errors
     /// If `from` lies before what is in memory; read on from the log.
-    pub fn watch(&self, interest: Interest, from: Revision) -> Result<Watcher, Behind> {
+    pub fn watch(&self, interest: WatchFilter, from: Revision) -> Result<Watcher, RevisionTooOld> {
         let mut registry = lock(&self.shared.registry);
         if from < registry.recent.after {
-            return Err(Behind { oldest: registry.recent.after });
+            return Err(RevisionTooOld { oldest: registry.recent.after });
         }
         registry.watchers += 1;
         let id = registry.watchers;
@@ -245,7 +245,7 @@ impl Hub {
 
 impl Registry {
     /// The topic of `interest` with one more watcher, holding every event after `from`.
-    fn topic(&mut self, interest: &Interest, from: Revision) -> Arc<Topic> {
+    fn topic(&mut self, interest: &WatchFilter, from: Revision) -> Arc<Topic> {
         let topic = self.topics.get(interest).cloned().unwrap_or_else(|| {
             *self.shapes.entry(Shape::of(interest)).or_insert(0) += 1;
             let newest = self.recent.events.back().map_or(self.recent.after, |event| event.revision);
@@ -261,7 +261,7 @@ impl Registry {
             let end = state.ring.after;
             let lacking = self.recent.after(from).take_while(|event| event.revision <= end);
             let lacking: Vec<_> = lacking.filter(|event| interest.wants(event)).cloned().collect();
-            if !planted(Bug::WatchBeginsLate) {
+            if !injected(Bug::WatchBeginsLate) {
                 lacking.into_iter().rev().for_each(|event| state.ring.push_before(event));
             }
             state.ring.after = from;
@@ -271,11 +271,11 @@ impl Registry {
     }
 
     /// The topics that want `event`, each once.
-    fn topics_of(&self, event: &Event) -> Vec<Arc<Topic>> {
+    fn topics_of(&self, event: &WatchEvent) -> Vec<Arc<Topic>> {
         let mut found: Vec<Arc<Topic>> = Vec::new();
         let key = &event.object.key;
         for Shape(resource, namespace, name, path) in self.shapes.keys() {
-            let mut interest = Interest {
+            let mut interest = WatchFilter {
                 resource: resource.then(|| key.resource.clone()),
                 namespace: namespace.then(|| key.namespace.clone()),
                 name: name.then(|| key.name.clone()),
@@ -310,7 +310,7 @@ impl Registry {
 }
 
 impl Shape {
-    fn of(interest: &Interest) -> Self {
+    fn of(interest: &WatchFilter) -> Self {
         let path = interest.field.as_ref().map(|(path, _)| path.clone());
         Self(interest.resource.is_some(), interest.namespace.is_some(), interest.name.is_some(), path)
     }
@@ -321,15 +321,15 @@ impl Watcher {
     ///
     /// # Errors
     /// (as ready value) `Behind` if memory no longer holds what follows its cursor.
-    pub fn poll(&mut self, context: &mut Context<'_>, max: usize) -> Poll<Result<Batch, Behind>> {
+    pub fn poll(&mut self, context: &mut Context<'_>, max: usize) -> Poll<Result<Batch, RevisionTooOld>> {
         // Read before the ring is looked at: then what the ring does not hold up to here was not wanted.
         let newest = Revision(self.shared.newest.load(Ordering::Acquire));
         let mut state = lock(&self.topic.state);
         if self.cursor < state.ring.after {
-            return Poll::Ready(Err(Behind { oldest: state.ring.after }));
+            return Poll::Ready(Err(RevisionTooOld { oldest: state.ring.after }));
         }
         let mut bytes = 0;
-        let fits = |event: &&Arc<Event>| {
+        let fits = |event: &&Arc<WatchEvent>| {
             let had = bytes;
             bytes += event.object.bytes.len();
             had < WATCH_BATCH_BYTES
@@ -352,7 +352,7 @@ impl Watcher {
             state.waiting.insert(self.id, context.waker().clone());
             return Poll::Pending;
         }
-        if planted(Bug::GivesTwice) && events.len() > 1 {
+        if injected(Bug::GivesTwice) && events.len() > 1 {
             self.cursor = events[events.len() - 2].revision;
         }
         Poll::Ready(Ok(Batch { events, through }))

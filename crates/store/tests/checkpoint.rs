@@ -2,15 +2,15 @@
 #![cfg(feature = "disk")]
 mod voyage;
 
-use api::event::Act;
 use api::object::Object;
 use api::revision::Revision;
+use api::watch_event::EventType;
 use proptest::prelude::*;
 use std::path::Path;
 use std::sync::Arc;
 use store::apply::apply;
 use store::checkpoint::Checkpoint;
-use store::log::frame::Chain;
+use store::log::frame::ChainHash;
 use store::state::State;
 use store::view::View;
 
@@ -22,7 +22,7 @@ fn same(one: &View, other: &View) {
     assert!(one.all().eq(other.all()));
 }
 
-fn open(path: &Path) -> (Checkpoint, Option<(State, Chain, Vec<u8>)>) {
+fn open(path: &Path) -> (Checkpoint, Option<(State, ChainHash, Vec<u8>)>) {
     let mut checkpoint = Checkpoint::open(path).expect("opens");
     let loaded = checkpoint.load().expect("loads");
     (checkpoint, loaded)
@@ -41,7 +41,7 @@ proptest! {
         for (index, entry) in (1..).zip(&entries) {
             apply(&mut state, index, entry);
             if index as usize % every == 0 {
-                checkpoint.save(&state, Chain([index as u8; 16]), b"note").expect("saves");
+                checkpoint.save(&state, ChainHash([index as u8; 16]), b"note").expect("saves");
                 saved = state.clone();
             }
             if index as usize % (3 * every) == 0 {
@@ -49,11 +49,11 @@ proptest! {
                 let (reopened, loaded) = open(directory.path());
                 let (restored, chain, note) = loaded.expect("it was saved");
                 same(&restored.view(), &saved.view());
-                prop_assert_eq!((chain, note.as_slice()), (Chain([index as u8; 16]), &b"note"[..]));
+                prop_assert_eq!((chain, note.as_slice()), (ChainHash([index as u8; 16]), &b"note"[..]));
                 (checkpoint, state) = (reopened, restored);
             }
         }
-        checkpoint.save(&state, Chain::default(), b"note").expect("saves");
+        checkpoint.save(&state, ChainHash::default(), b"note").expect("saves");
         // What comes after is folded to the same: retries are known.
         drop(checkpoint);
         let (_, loaded) = open(directory.path());
@@ -73,7 +73,7 @@ fn many(count: u64, index: u64) -> State {
     };
     let writes = |range: std::ops::Range<u64>| {
         let write = |n: u64| api::command::Write {
-            key: api::key::Key::new("configmaps", "default", &n.to_string()),
+            key: api::object::key::Key::new("configmaps", "default", &n.to_string()),
             condition: api::command::Condition::Absent,
             change: api::command::Change::Put(
                 api::object::Body::new(&value(n), api::facet::Facet::default()).expect("a body"),
@@ -93,7 +93,7 @@ fn many(count: u64, index: u64) -> State {
         };
         let entry = api::command::Entry { time: api::revision::Millis(1), epoch: 1, commands: vec![command] };
         let events = apply(&mut state, index, &entry).events;
-        assert!(events.iter().all(|event| event.act == Act::Added));
+        assert!(events.iter().all(|event| event.act == EventType::Added));
     }
     state
 }
@@ -103,13 +103,13 @@ fn a_large_save_in_several_batches_reads_back() {
     let directory = tempfile::tempdir().expect("a directory");
     let (mut checkpoint, _) = open(directory.path());
     let state = many(12_000, 1);
-    checkpoint.save(&state, Chain::default(), b"note").expect("saves");
+    checkpoint.save(&state, ChainHash::default(), b"note").expect("saves");
     drop(checkpoint);
     let (mut checkpoint, loaded) = open(directory.path());
     same(&loaded.expect("it was saved").0.view(), &state.view());
     checkpoint.clear().expect("clears");
     assert!(checkpoint.load().expect("loads").is_none());
-    checkpoint.save(&state, Chain::default(), b"note").expect("saves");
+    checkpoint.save(&state, ChainHash::default(), b"note").expect("saves");
     drop(checkpoint);
     assert!(open(directory.path()).1.is_some());
 }
@@ -119,7 +119,7 @@ fn damaged_files_give_an_error_or_the_right_state() {
     let directory = tempfile::tempdir().expect("a directory");
     let (mut checkpoint, _) = open(directory.path());
     let state = many(50, 1);
-    checkpoint.save(&state, Chain::default(), b"note").expect("saves");
+    checkpoint.save(&state, ChainHash::default(), b"note").expect("saves");
     drop(checkpoint);
     let wanted: Vec<Arc<Object>> = state.view().all().cloned().collect();
     let tables = std::fs::read_dir(directory.path()).expect("reads");

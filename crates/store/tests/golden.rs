@@ -2,8 +2,8 @@
 //! when it was written. A file here is never written again; a new version of the record, the frame or the segment adds one.
 use api::command::{Change, Command, CommandId, Condition, Entry, Write};
 use api::facet;
-use api::key::Key;
 use api::object::Body;
+use api::object::key::Key;
 use api::record;
 use api::revision::{Millis, Revision};
 use serde_json::{Value, json};

@@ -8,12 +8,12 @@ use loom::thread;
 use sleeper::wait_for;
 use std::pin::pin;
 use std::sync::Arc;
-use store::handover::Handover;
+use store::work_queue::WorkQueue;
 
 #[test]
 fn everything_that_is_brought_is_done_once_and_nobody_sleeps_for_ever() {
     loom::model(|| {
-        let handover = Arc::new(Handover::default());
+        let handover = Arc::new(WorkQueue::default());
         let worker = {
             let handover = handover.clone();
             thread::spawn(move || {

@@ -4,20 +4,20 @@
 
 mod sleeper;
 
-use api::event::{Act, Event};
-use api::key::Key;
 use api::object::Uid;
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
+use api::watch_event::{EventType, WatchEvent};
 use loom::thread;
 use sleeper::wait_for;
 use std::sync::Arc;
-use store::watch::{Hub, Interest};
+use store::watch::{Hub, WatchFilter};
 
-fn event(revision: u64, resource: &str) -> Arc<Event> {
+fn event(revision: u64, resource: &str) -> Arc<WatchEvent> {
     let value = serde_json::json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "d"}});
     let body = api::kinds::body(resource, &value).expect("a body");
     let object = Arc::new(body.join(Key::new(resource, "d", "p"), Uid(1), Millis(1), Revision(revision)));
-    Arc::new(Event { act: Act::Added, revision: Revision(revision), time: Millis(1), object, before: None })
+    Arc::new(WatchEvent { act: EventType::Added, revision: Revision(revision), time: Millis(1), object, before: None })
 }
 
 /// Events 1 and 3 are wanted, 2 is not. Whatever the watcher is told that it has seen, it was given all of before.
@@ -28,7 +28,7 @@ fn a_watcher_is_given_everything_up_to_where_it_is_told() {
     model.preemption_bound = Some(3);
     model.check(move || {
         let hub = Hub::default();
-        let interest = Interest { resource: Some("pods".into()), ..Interest::default() };
+        let interest = WatchFilter { resource: Some("pods".into()), ..WatchFilter::default() };
         let mut watcher = hub.watch(interest, Revision(0)).expect("it begins with nothing");
         let publisher = {
             let (hub, events) = (hub.clone(), events.clone());

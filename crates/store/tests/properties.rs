@@ -2,23 +2,23 @@
 mod voyage;
 
 use api::command::{Entry, Outcome};
-use api::event::{Act, Event};
 use api::object::{Object, Uid};
 use api::revision::{Millis, Revision};
+use api::watch_event::{EventType, WatchEvent};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::apply::{Applied, apply};
-use store::bases::Base;
+use store::base_snapshot::BaseSnapshot;
 use store::disk::memory::MemoryDisk;
 use store::history::History;
-use store::log::frame::{Chain, Frame};
+use store::log::frame::{ChainHash, Frame};
 use store::log::{Log, Options, Retention};
+use store::log_replay::HistoryError;
 use store::replay::{Lines, replay};
 use store::snapshot;
 use store::state::State;
 use store::view::View;
-use store::walk::HistoryError;
 
 fn fold(entries: &[Entry]) -> (State, Vec<Applied>) {
     let mut state = State::default();
@@ -121,8 +121,8 @@ proptest! {
         let (after, applied) = fold(&entries);
         let mut net: BTreeMap<_, (Option<Arc<Object>>, Option<Arc<Object>>)> = BTreeMap::new();
         for event in applied[cut..].iter().flat_map(|applied| &applied.events) {
-            let Event { act, object, before, .. } = &**event;
-            let after = (*act != Act::Deleted).then(|| object.clone());
+            let WatchEvent { act, object, before, .. } = &**event;
+            let after = (*act != EventType::Deleted).then(|| object.clone());
             net.entry(object.key.clone()).or_insert_with(|| (before.clone(), None)).1 = after;
         }
         let net: Vec<_> = net.into_values().filter(|(before, after)| before != after).collect();
@@ -135,9 +135,9 @@ proptest! {
     fn snapshot_then_restore_is_the_identity(entries in voyage::entries(40), more in voyage::entries(10)) {
         let (mut state, _) = fold(&entries);
         let mut bytes = Vec::new();
-        snapshot::write(&state, Chain([3; 16]), &mut bytes).expect("writes");
+        snapshot::write(&state, ChainHash([3; 16]), &mut bytes).expect("writes");
         let (mut restored, chain) = snapshot::read(&mut &bytes[..]).expect("reads");
-        prop_assert_eq!(chain, Chain([3; 16]));
+        prop_assert_eq!(chain, ChainHash([3; 16]));
         same(&state.view(), &restored.view());
         indexes_equal_rebuild(&restored.view());
         // What comes after is folded to the same: the outcomes kept for retries are there too.
@@ -164,7 +164,7 @@ proptest! {
         }
         if based {
             // From disk alone, as after a restart.
-            history.save_base(&Base { state: state.clone(), ..Base::default() }).expect("saves");
+            history.save_base(&BaseSnapshot { state: state.clone(), ..BaseSnapshot::default() }).expect("saves");
         }
         let fresh = History::open(log.reader().clone()).expect("opens");
         fresh.note(&state, &[]);
@@ -219,7 +219,7 @@ proptest! {
         let at = at.index(entries.len()) as u64 + 1;
         let head = replay(&log, None, &mut |state| state.view().index() >= at).expect("replays");
         let history = History::open(log.reader().clone()).expect("opens");
-        let base = Base { state: head.state, chain: head.chain, note: b"members".to_vec() };
+        let base = BaseSnapshot { state: head.state, chain: head.chain, note: b"members".to_vec() };
         history.save_base(&base).expect("saves");
         log.purge(log.reader().last().expect("entries"), None).expect("purges");
         log.flush().expect("flushes");
@@ -242,7 +242,7 @@ proptest! {
     fn bad_bytes_are_an_error_and_never_a_panic(entries in voyage::entries(6), at in any::<prop::sample::Index>(), bit in 0..8_u8) {
         let (state, _) = fold(&entries);
         let mut bytes = Vec::new();
-        snapshot::write(&state, Chain::default(), &mut bytes).expect("writes");
+        snapshot::write(&state, ChainHash::default(), &mut bytes).expect("writes");
         let at = at.index(bytes.len());
         prop_assert!(snapshot::read(&mut &bytes[..at]).is_err(), "a cut at {}", at);
         bytes[at] ^= 1 << bit;
@@ -284,7 +284,7 @@ fn history_goes_no_further_back_than_it_can_and_says_so() {
         .map(|n| {
             let value = serde_json::json!({"apiVersion": "v1", "kind": "X", "metadata": {"name": "x"}, "n": n});
             let body = api::object::Body::new(&value, api::facet::Facet::default()).expect("a body");
-            let (key, change) = (api::key::Key::new("xs", "", "x"), api::command::Change::Put(body));
+            let (key, change) = (api::object::key::Key::new("xs", "", "x"), api::command::Change::Put(body));
             let condition = if n == 0 { api::command::Condition::Absent } else { api::command::Condition::Exists };
             let command = api::command::Command {
                 id: api::command::CommandId(n),
@@ -309,7 +309,7 @@ fn history_goes_no_further_back_than_it_can_and_says_so() {
     log.flush().expect("flushes");
     assert_eq!(history.retire(&log, &keep).expect("retires"), 0, "without a base, nothing may go");
     let (middle, _) = fold(&entries[..350]);
-    history.save_base(&Base { state: middle, ..Base::default() }).expect("saves");
+    history.save_base(&BaseSnapshot { state: middle, ..BaseSnapshot::default() }).expect("saves");
     assert!(history.retire(&log, &keep).expect("retires") > 0);
     assert_eq!(history.view_at(Revision(360)).expect("reads").expect("there").revision(), Revision(360));
     assert_eq!(history.view_at(last).expect("reads").expect("there").hash(), state.view().hash());

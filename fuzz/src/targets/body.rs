@@ -1,17 +1,17 @@
 //! Bodies: JSON, YAML and protobuf become an object of their kind, with defaults, validated, stored and printed. Nobody is asked.
-use api::apply::place::Place;
-use api::apply::{self, Writer};
 use api::codec;
-use api::key::Key;
 use api::kind::Kind;
-use api::kinds::set::Kinds;
+use api::kinds::registry::KindRegistry;
 use api::object::Uid;
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
 use api::schema;
+use api::server_side_apply::schema_path::SchemaPath;
+use api::server_side_apply::{self, FieldManager};
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
 
-static KINDS: LazyLock<Kinds> = LazyLock::new(|| Kinds::new([]));
+static KINDS: LazyLock<KindRegistry> = LazyLock::new(|| KindRegistry::new([]));
 
 /// A JSON body. What is printed of it reads back the same.
 pub fn json(bytes: &[u8]) {
@@ -111,8 +111,9 @@ fn store(kind: &Kind, value: &Value) {
     let stored = object.value();
     assert!(stored.is_object(), "what is stored can be read");
     assert_eq!(stored.get("spec"), value.get("spec"));
-    let _ = codec::table::columns(kind);
+    let _ = api::table::columns(kind);
     let mut noted = stored;
-    let writer = Writer { name: "m", api_version: "v1", subresource: "", time: "2026-01-01T00:00:00Z", force: false };
-    apply::note(Place::of(kind), None, &mut noted, writer);
+    let writer =
+        FieldManager { name: "m", api_version: "v1", subresource: "", time: "2026-01-01T00:00:00Z", force: false };
+    server_side_apply::note(SchemaPath::of(kind), None, &mut noted, writer);
 }

@@ -1,9 +1,9 @@
 //! Patches: three lines, `WAY`, the object as it is, and the patch. WAY is json, merge, strategic or apply. Nobody is asked.
 use crate::targets::body::kind_of;
-use api::apply::place::Place;
-use api::apply::{self, Writer};
 use api::kind::Kind;
 use api::schema::structure::message;
+use api::server_side_apply::schema_path::SchemaPath;
+use api::server_side_apply::{self, FieldManager};
 use api::{codec, patch};
 use serde_json::Value;
 
@@ -34,16 +34,18 @@ fn twice(kind: &Kind, old: &Value, config: &Value) {
     if !config.is_object() || !old.is_object() {
         return;
     }
-    let writer = |name, time, force| Writer { name, api_version: "v1", subresource: "", time, force };
-    let place = Place::of(kind);
+    let writer = |name, time, force| FieldManager { name, api_version: "v1", subresource: "", time, force };
+    let place = SchemaPath::of(kind);
     // What is applied is checked before, and what is there was.
-    if apply::check(place, config).is_err() || apply::check(place, old).is_err() {
+    if server_side_apply::check(place, config).is_err() || server_side_apply::check(place, old).is_err() {
         return;
     }
-    let Ok(once) = apply::apply(place, Some(old), config, writer("a", "2026-01-01T00:00:00Z", true)) else { return };
-    let again = apply::apply(place, Some(&once), config, writer("a", "2026-01-01T00:00:01Z", false));
+    let Ok(once) = server_side_apply::apply(place, Some(old), config, writer("a", "2026-01-01T00:00:00Z", true)) else {
+        return;
+    };
+    let again = server_side_apply::apply(place, Some(&once), config, writer("a", "2026-01-01T00:00:01Z", false));
     assert_eq!(again.as_ref(), Ok(&once), "to apply it again changes something");
-    let other = apply::apply(place, Some(&once), config, writer("b", "2026-01-01T00:00:02Z", false));
+    let other = server_side_apply::apply(place, Some(&once), config, writer("b", "2026-01-01T00:00:02Z", false));
     let without = |mut value: Value| {
         if let Some(meta) = value.get_mut("metadata").and_then(Value::as_object_mut) {
             meta.remove("managedFields");

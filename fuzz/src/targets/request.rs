@@ -1,9 +1,9 @@
 //! Whole requests, as HTTP/1 writes them, to an API server in this process: `METHOD PATH`, headers, an empty line, the body. It
 //! answers each, and never with a defect of its own.
+use apiserver::http::request::{Content, Pieces, Request};
 use apiserver::identity::User;
-use apiserver::request::{Content, Pieces, Request};
-use apiserver::room::Parts;
 use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::HeaderMap;
@@ -39,8 +39,8 @@ pub fn run(bytes: &[u8]) {
 
 fn begin() -> World {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-    let server = ApiServer::new(Parts::new(consensus::Member::alone()));
-    runtime.block_on(apiserver::founding::found(&server, 6443)).expect("a cluster is founded");
+    let server = ApiServer::new(ServerConfig::new(consensus::Member::alone()));
+    runtime.block_on(apiserver::bootstrap::bootstrap(&server, 6443)).expect("a cluster is founded");
     World { runtime, server, requests: 0 }
 }
 

@@ -1,5 +1,5 @@
 //! DefaultStorageClass: a claim that names no class, not even none, gets the cluster's default. Of several defaults the newest wins.
-use super::request::{Operation, Plugin, Request, annotation};
+use super::request::{AdmissionRequest, Operation, Plugin, annotation};
 use crate::status::Status;
 use serde_json::Value;
 
@@ -10,7 +10,7 @@ const DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 const DEFAULT_BETA: &str = "storageclass.beta.kubernetes.io/is-default-class";
 const CLASS_BETA: &str = "volume.beta.kubernetes.io/storage-class";
 
-fn admit(request: &Request<'_>, claim: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, claim: &mut Value) -> Result<(), Status> {
     let named =
         !claim["spec"]["storageClassName"].is_null() || claim["metadata"]["annotations"].get(CLASS_BETA).is_some();
     if !request.is(Operation::Create, "persistentvolumeclaims") || !claim["spec"].is_object() || named {

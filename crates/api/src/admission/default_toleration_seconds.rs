@@ -1,5 +1,5 @@
 //! DefaultTolerationSeconds: a pod that says nothing of lost nodes waits five minutes for one to come back.
-use super::request::{Operation, Plugin, Request, text};
+use super::request::{AdmissionRequest, Operation, Plugin, text};
 use crate::status::Status;
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ pub const PLUGIN: Plugin = Plugin { name: "DefaultTolerationSeconds", admit: Som
 /// How long a pod stays on a node that is not ready or does not answer.
 const SECONDS: i64 = 300;
 
-fn admit(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     let writes = matches!(request.operation, Operation::Create | Operation::Update);
     if !request.about("pods") || !writes || !pod["spec"].is_object() {
         return Ok(());

@@ -3,8 +3,8 @@ mod amounts;
 #[cfg(test)]
 mod tests;
 
-use super::request::{Notes, Operation, Plugin, Request, items, text};
-use crate::pod::resources::{Amounts, amounts};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
+use crate::kinds::core::pod::resources::{Amounts, amounts};
 use crate::status::Status;
 use amounts::{Sides, of_claim, of_container, of_pod};
 use serde_json::{Value, json};
@@ -16,11 +16,11 @@ const RANGES: &str = "limitranges";
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// The LimitRanges of the request's namespace, decoded.
-fn ranges(request: &Request<'_>) -> Vec<Value> {
+fn ranges(request: &AdmissionRequest<'_>) -> Vec<Value> {
     request.cluster.list(RANGES, Some(request.namespace)).iter().map(|range| range.value()).collect()
 }
 
-fn admit(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     if !request.is(Operation::Create, "pods") || !pod["spec"].is_object() {
         return Ok(());
     }
@@ -70,7 +70,7 @@ fn complete(range: &Value, container: &mut Value, what: &str, told: &mut Vec<Str
 }
 
 /// Containers do not come or change later, except through `/resize`.
-fn validate(request: &Request<'_>, object: &Value, _: &mut Notes) -> Result<(), Status> {
+fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     let pods = &*request.kind.resource == "pods";
     let concerns = match (request.operation, request.subresource) {
         (Operation::Create, "") => pods || &*request.kind.resource == "persistentvolumeclaims",

@@ -5,14 +5,14 @@ mod policy;
 mod restricted;
 #[cfg(test)]
 mod tests;
-mod words;
+mod violation;
 
-use super::request::{Notes, Operation, Plugin, Request, items, text};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
 use crate::status::Status;
 use policy::{Level, Policies, Policy, violations};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use words::{Pod, Violation};
+use violation::{Pod, Violation};
 
 pub const PLUGIN: Plugin = Plugin { name: "PodSecurity", admit: None, validate: Some(validate) };
 
@@ -22,7 +22,7 @@ const HARMLESS: [&str; 8] = ["exec", "attach", "binding", "eviction", "log", "po
 /// Most pods that are looked at when a namespace's policy becomes stricter.
 const PODS_CHECKED_MAX: usize = 3_000;
 
-fn validate(request: &Request<'_>, object: &Value, notes: &mut Notes) -> Result<(), Status> {
+fn validate(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
     if !matches!(request.operation, Operation::Create | Operation::Update) {
         return Ok(());
     }
@@ -39,7 +39,7 @@ fn validate(request: &Request<'_>, object: &Value, notes: &mut Notes) -> Result<
 
 /// What a controller makes its pods of.
 fn template<'a>(resource: &str, object: &'a Value) -> Option<Pod<'a>> {
-    let path = crate::pod::template(resource)?;
+    let path = crate::kinds::core::pod::qos::template(resource)?;
     let template = path.split('.').try_fold(object, |value, member| value.get(member))?;
     template.is_object().then(|| seen(template))
 }
@@ -48,7 +48,7 @@ fn seen(of: &Value) -> Pod<'_> {
     Pod { annotations: &of["metadata"]["annotations"], spec: &of["spec"] }
 }
 
-fn pod(request: &Request<'_>, object: &Value, notes: &mut Notes) -> Result<(), Status> {
+fn pod(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
     match request.old {
         Some(old) if request.operation == Operation::Update && !significant(old, object) => Ok(()),
         _ => evaluate(request, object, seen(object), true, notes),
@@ -70,11 +70,11 @@ fn significant(old: &Value, new: &Value) -> bool {
 }
 
 fn evaluate(
-    request: &Request<'_>,
+    request: &AdmissionRequest<'_>,
     object: &Value,
     pod: Pod<'_>,
     enforced: bool,
-    notes: &mut Notes,
+    notes: &mut AdmissionResponse,
 ) -> Result<(), Status> {
     let Some(namespace) = request.cluster.get("namespaces", "", request.namespace) else { return Ok(()) };
     if !namespace.facet.labels.iter().any(|(name, _)| name.starts_with(PREFIX)) {
@@ -112,7 +112,7 @@ fn told(violations: &[Violation]) -> String {
 }
 
 /// The labels must be readable; who makes a policy stricter is told which pods it would refuse.
-fn namespace(request: &Request<'_>, object: &Value, notes: &mut Notes) -> Result<(), Status> {
+fn namespace(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
     let (new, wrong) = Policies::of(&object["metadata"]["labels"]);
     let old = request.old.map(|old| Policies::of(&old["metadata"]["labels"]));
     if !wrong.is_empty() && old.as_ref().is_none_or(|(_, before)| *before != wrong) {
@@ -133,7 +133,7 @@ fn namespace(request: &Request<'_>, object: &Value, notes: &mut Notes) -> Result
 }
 
 /// What is told of the pods in `namespace` that a policy would refuse.
-fn violators(request: &Request<'_>, namespace: &str, policy: Policy) -> Vec<String> {
+fn violators(request: &AdmissionRequest<'_>, namespace: &str, policy: Policy) -> Vec<String> {
     let pods = request.cluster.list("pods", Some(namespace));
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for pod in pods.iter().take(PODS_CHECKED_MAX) {

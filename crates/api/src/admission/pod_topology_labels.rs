@@ -1,6 +1,6 @@
 //! PodTopologyLabels (KEP-4742): a pod that has got a node bears the labels that say where that node stands, so that its containers may
 //! know. It overwrites none.
-use super::request::{Operation, Plugin, Request, text};
+use super::request::{AdmissionRequest, Operation, Plugin, text};
 use crate::object::Object;
 use crate::status::Status;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ pub const PLUGIN: Plugin = Plugin { name: "PodTopologyLabels", admit: Some(admit
 
 const LABELS: [&str; 2] = ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"];
 
-fn admit(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     if !request.is(Operation::Create, "pods") {
         return Ok(());
     }

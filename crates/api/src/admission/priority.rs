@@ -1,6 +1,6 @@
 //! Priority: a pod's priority is that of its PriorityClass, or of the default one; there is one default, and names and values of the system
 //! are the system's.
-use super::request::{Notes, Operation, Plugin, Request, text};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
 use crate::status::Status;
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ pub const PLUGIN: Plugin = Plugin { name: "Priority", admit: Some(admit), valida
 
 const CLASSES: &str = "priorityclasses.scheduling.k8s.io";
 
-fn admit(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     if !request.about("pods") || !pod["spec"].is_object() {
         return Ok(());
     }
@@ -28,7 +28,7 @@ fn admit(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
     }
 }
 
-fn prioritize(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
+fn prioritize(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     let name = text(&pod["spec"], "priorityClassName").to_owned();
     let class = if name.is_empty() {
         default_class(request)
@@ -63,12 +63,12 @@ fn prioritize(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
 }
 
 /// If two became the default in a race, the one of the lower value is.
-fn default_class(request: &Request<'_>) -> Option<Value> {
+fn default_class(request: &AdmissionRequest<'_>) -> Option<Value> {
     let classes = request.cluster.list(CLASSES, None).into_iter().map(|class| class.value());
     classes.filter(|class| class["globalDefault"] == true).min_by_key(|class| class["value"].as_i64().unwrap_or(0))
 }
 
-fn validate(request: &Request<'_>, class: &Value, _: &mut Notes) -> Result<(), Status> {
+fn validate(request: &AdmissionRequest<'_>, class: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     let changes = matches!(request.operation, Operation::Create | Operation::Update);
     if !request.about(CLASSES) || !changes || class["globalDefault"] != true {
         return Ok(());

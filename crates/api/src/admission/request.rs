@@ -1,5 +1,5 @@
 //! What a plug-in is asked, and what it is: the machine's words, without any plug-in.
-use crate::attempt::Attempt;
+use crate::authorization::AuthorizationAttributes;
 use crate::kind::Kind;
 use crate::object::Object;
 use crate::status::Status;
@@ -19,13 +19,13 @@ pub enum Operation {
 
 /// Who asks.
 #[derive(Clone, Copy, Debug)]
-pub struct Who<'a> {
+pub struct UserInfo<'a> {
     pub name: &'a str,
     pub groups: &'a [Box<str>],
 }
 
 /// One view of the cluster.
-pub trait Cluster {
+pub trait ObjectReader {
     /// The object, if it is there. `resource` is the storage resource: `pods`, `limitranges`, `storageclasses.storage.k8s.io`.
     fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Arc<Object>>;
     /// The objects of a resource, of all namespaces or of one, ordered by namespace and name.
@@ -33,7 +33,7 @@ pub trait Cluster {
 }
 
 /// What is asked for, beside the object itself.
-pub struct Request<'a> {
+pub struct AdmissionRequest<'a> {
     pub operation: Operation,
     /// The kind that the URL names; of a subresource, the kind it belongs to.
     pub kind: &'a Kind,
@@ -41,16 +41,16 @@ pub struct Request<'a> {
     pub namespace: &'a str,
     /// Empty while the name is not drawn yet.
     pub name: &'a str,
-    pub user: Who<'a>,
+    pub user: UserInfo<'a>,
     pub dry_run: bool,
     /// The object as it is; `None` for a new one.
     pub old: Option<&'a Value>,
-    pub cluster: &'a dyn Cluster,
+    pub cluster: &'a dyn ObjectReader,
     /// Whether the asker may do something else too.
-    pub may: &'a dyn Fn(&Attempt<'_>) -> bool,
+    pub may: &'a dyn Fn(&AuthorizationAttributes<'_>) -> bool,
 }
 
-impl Request<'_> {
+impl AdmissionRequest<'_> {
     /// Whether it is about objects of this storage resource themselves, and does that to them.
     #[must_use]
     pub fn is(&self, operation: Operation, resource: &str) -> bool {
@@ -75,7 +75,7 @@ impl Request<'_> {
 
 /// What is told beside the answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notes {
+pub struct AdmissionResponse {
     /// For the client.
     pub warnings: Vec<String>,
     /// For the audit log: annotations by their full names.
@@ -83,9 +83,9 @@ pub struct Notes {
 }
 
 /// Completes an object, or refuses it.
-pub type Admit = fn(&Request<'_>, &mut Value) -> Result<(), Status>;
+pub type Admit = fn(&AdmissionRequest<'_>, &mut Value) -> Result<(), Status>;
 /// Refuses an object, or has something to say of it.
-pub type Validate = fn(&Request<'_>, &Value, &mut Notes) -> Result<(), Status>;
+pub type Validate = fn(&AdmissionRequest<'_>, &Value, &mut AdmissionResponse) -> Result<(), Status>;
 
 /// A plug-in: its name in Kubernetes, and what it does in either pass. Of a deletion the object is the one that goes.
 #[derive(Clone, Copy, Debug)]

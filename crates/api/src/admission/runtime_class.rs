@@ -1,5 +1,5 @@
 //! RuntimeClass: a pod that names one costs what that costs, and goes only where that is (KEP-688, KEP-585).
-use super::request::{Notes, Operation, Plugin, Request, items, text};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
 use crate::quantity::Quantity;
 use crate::status::Status;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ const CLASSES: &str = "runtimeclasses.node.k8s.io";
 const DIFFERS: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
 
 /// The pod's class, if it names one.
-fn class(request: &Request<'_>, pod: &Value) -> Result<Option<Value>, Status> {
+fn class(request: &AdmissionRequest<'_>, pod: &Value) -> Result<Option<Value>, Status> {
     let name = text(&pod["spec"], "runtimeClassName");
     if name.is_empty() {
         return Ok(None);
@@ -19,7 +19,7 @@ fn class(request: &Request<'_>, pod: &Value) -> Result<Option<Value>, Status> {
     request.cluster.get(CLASSES, "", name).map(|class| Some(class.value())).ok_or_else(missing)
 }
 
-fn admit(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     if !request.is(Operation::Create, "pods") || !pod["spec"].is_object() {
         return Ok(());
     }
@@ -40,7 +40,7 @@ fn admit(request: &Request<'_>, pod: &mut Value) -> Result<(), Status> {
     Ok(())
 }
 
-fn schedule(request: &Request<'_>, scheduling: &Value, pod: &mut Value) -> Result<(), Status> {
+fn schedule(request: &AdmissionRequest<'_>, scheduling: &Value, pod: &mut Value) -> Result<(), Status> {
     for (key, value) in scheduling["nodeSelector"].as_object().into_iter().flatten() {
         let own = &pod["spec"]["nodeSelector"][key];
         if own.as_str().is_some_and(|own| Some(own) != value.as_str()) {
@@ -92,7 +92,7 @@ fn covers(broad: &Value, narrow: &Value) -> bool {
     keyed && effect && lasts && valued
 }
 
-fn validate(request: &Request<'_>, pod: &Value, _: &mut Notes) -> Result<(), Status> {
+fn validate(request: &AdmissionRequest<'_>, pod: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     if !request.is(Operation::Create, "pods") {
         return Ok(());
     }

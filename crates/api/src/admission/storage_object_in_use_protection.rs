@@ -1,5 +1,5 @@
 //! StorageObjectInUseProtection: claims and volumes are held by a finalizer, which a controller takes off when nobody uses them.
-use super::request::{Operation, Plugin, Request, items};
+use super::request::{AdmissionRequest, Operation, Plugin, items};
 use crate::status::Status;
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ pub const CLAIM: &str = "kubernetes.io/pvc-protection";
 /// Holds a volume that is bound to a claim.
 pub const VOLUME: &str = "kubernetes.io/pv-protection";
 
-fn admit(request: &Request<'_>, object: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {
     let finalizer = match &*request.kind.resource {
         "persistentvolumeclaims" => CLAIM,
         "persistentvolumes" => VOLUME,

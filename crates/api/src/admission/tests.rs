@@ -1,5 +1,5 @@
 //! The smaller plug-ins, a table each.
-use super::town::Town;
+use super::fake_cluster::FakeCluster;
 use super::{
     default_storage_class, default_toleration_seconds, pod_topology_labels, priority, runtime_class,
     storage_object_in_use_protection,
@@ -14,7 +14,8 @@ fn pod(spec: Value) -> Value {
 fn a_priority_is_that_of_its_class() {
     let class = |name: &str, value: i64, default: bool| json!({"metadata": {"name": name}, "value": value, "globalDefault": default, "preemptionPolicy": "Never"});
     let resource = "priorityclasses.scheduling.k8s.io";
-    let town = Town::default().with(resource, &class("high", 100, false)).with(resource, &class("usual", 5, true));
+    let town =
+        FakeCluster::default().with(resource, &class("high", 100, false)).with(resource, &class("usual", 5, true));
     let plugins = [&priority::PLUGIN];
     let table = [
         (json!({"priorityClassName": "high"}), Ok(("high", 100))),
@@ -59,7 +60,7 @@ fn a_priority_is_that_of_its_class() {
 fn a_runtime_class_costs_and_places() {
     let class = json!({"metadata": {"name": "vm"}, "handler": "vm", "overhead": {"podFixed": {"cpu": "250m"}},
         "scheduling": {"nodeSelector": {"vm": "yes"}, "tolerations": [{"key": "vm", "operator": "Exists"}]}});
-    let town = Town::default().with("runtimeclasses.node.k8s.io", &class);
+    let town = FakeCluster::default().with("runtimeclasses.node.k8s.io", &class);
     let plugins = [&runtime_class::PLUGIN];
     let own = json!({"key": "vm", "operator": "Equal", "value": "x"});
     let mut made = pod(json!({"runtimeClassName": "vm", "tolerations": [own, {"key": "b", "operator": "Exists"}]}));
@@ -92,7 +93,7 @@ fn a_runtime_class_costs_and_places() {
 fn a_claim_gets_the_newest_default_class_and_is_held() {
     let class = |name: &str, default: &str| json!({"metadata": {"name": name, "annotations": {"storageclass.kubernetes.io/is-default-class": default}}});
     let resource = "storageclasses.storage.k8s.io";
-    let town = Town::default().with(resource, &class("old", "true")).with(resource, &class("new", "true"));
+    let town = FakeCluster::default().with(resource, &class("old", "true")).with(resource, &class("new", "true"));
     let town = town.with(resource, &class("newest", "false"));
     let plugins = [&default_storage_class::PLUGIN, &storage_object_in_use_protection::PLUGIN];
     for (spec, want) in
@@ -112,7 +113,7 @@ fn a_claim_gets_the_newest_default_class_and_is_held() {
 fn a_pod_bears_where_its_node_stands() {
     let (zone, region) = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region");
     let node = json!({"metadata": {"name": "n", "labels": {zone: "z", region: "r", "other": "o"}}});
-    let town = Town::default().with("nodes", &node);
+    let town = FakeCluster::default().with("nodes", &node);
     let plugins = [&pod_topology_labels::PLUGIN];
     for (spec, labels, want) in [
         (json!({"nodeName": "n"}), json!({"a": "b"}), json!({"a": "b", zone: "z", region: "r"})),
@@ -130,7 +131,7 @@ fn a_pod_bears_where_its_node_stands() {
 
 #[test]
 fn tolerations_are_completed_when_a_pod_changes_too() {
-    let town = Town::default();
+    let town = FakeCluster::default();
     let plugins = [&default_toleration_seconds::PLUGIN];
     let old = pod(json!({}));
     let mut new = old.clone();

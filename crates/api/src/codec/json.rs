@@ -1,6 +1,6 @@
 //! JSON bodies: strict about syntax and depth, and honest about members that occur twice. It knows no schema.
-mod fault;
-mod mend;
+mod invalid_unicode;
+mod syntax_error;
 
 use crate::codec::parsed::{Deep, Parsed};
 use crate::limits::{COMPLAINTS_MAX, JSON_DEPTH_MAX};
@@ -23,9 +23,9 @@ pub fn read(bytes: &[u8]) -> Result<Parsed, String> {
         Ok(parsed) => return Ok(parsed),
         Err(why) => why,
     };
-    match fault::of(bytes) {
+    match syntax_error::of(bytes) {
         Some(fault) => Err(fault),
-        None => deep(&mend::mended(bytes)).map_err(|_| refused.to_string()),
+        None => deep(&invalid_unicode::mended(bytes)).map_err(|_| refused.to_string()),
     }
 }
 
@@ -237,7 +237,7 @@ mod tests {
                 let parsed = parse(text.as_bytes());
                 assert_eq!(parsed.is_ok(), levels < JSON_DEPTH_MAX, "{levels}");
                 let Ok(parsed) = parsed else { continue };
-                assert_eq!(crate::depth::measure(&parsed.value).0, levels);
+                assert_eq!(crate::codec::depth::measure(&parsed.value).0, levels);
                 assert_eq!(parsed.value.to_string(), text);
                 assert_eq!(super::value(text.as_bytes()), Some(parsed.value));
             }

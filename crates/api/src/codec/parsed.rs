@@ -1,6 +1,6 @@
 //! A decoded document and the members it had twice. Whatever format it came from; the last of two members counts.
 use crate::limits::COMPLAINTS_MAX;
-use crate::place::clipped;
+use crate::validation::path::clipped;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};

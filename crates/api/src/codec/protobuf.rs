@@ -2,19 +2,19 @@
 //!
 //! The envelope is `k8s\0` and a `runtime.Unknown` {1 typeMeta {1 apiVersion, 2 kind}, 2 raw}; messages are proto2 as Kubernetes
 //! generates them: a scalar that is no pointer is always written, so a zero is dropped unless the table says that it means something.
-use crate::base64;
 use crate::codec::protobuf::envelope::{MAGIC, SCHEMA, is_marker, of_kind};
 use crate::codec::protobuf::wire::{Fault, Item, Payload, items};
+use crate::format::base64;
 use crate::limits::{PROTOBUF_DEPTH_MAX, PROTOBUF_VALUES_MAX};
 use crate::quantity;
 use crate::schema::structure::{Field, Message, Shape, Type, message};
 use crate::status::Status;
 use serde_json::{Map, Value};
 
-pub(crate) mod back;
 pub mod encode;
 pub(crate) mod envelope;
 mod plan;
+pub(crate) mod reverse_writer;
 mod tree;
 mod wire;
 

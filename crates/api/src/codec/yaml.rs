@@ -3,9 +3,9 @@ mod lines;
 
 pub use lines::twice;
 
+use crate::codec::depth;
 use crate::codec::json;
 use crate::codec::parsed::Parsed;
-use crate::depth;
 use crate::limits::{YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_NODES_MAX};
 use crate::status::Status;
 use serde_json::Value;

@@ -1,10 +1,10 @@
 //! The kinds that a CustomResourceDefinition defines, one for each version it serves. It stores nothing and asks nobody.
-use crate::field::Problems;
 use crate::kind::{Column, DeleteReturns, Kind, ScalePaths, Schema, Subresource};
-use crate::kinds::priority;
-use crate::kinds::table::builtin;
+use crate::kinds::names::builtin;
+use crate::kinds::version_order;
 use crate::schema::structural::Structural;
 use crate::status::{Status, qualified};
+use crate::validation::invalid::FieldErrors;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ const GROUP: &str = "apiextensions.k8s.io";
 /// # Errors
 /// 422 if a schema cannot be read.
 pub fn from_crd(definition: &Value) -> Result<Vec<Kind>, Status> {
-    let mut problems = Problems::default();
+    let mut problems = FieldErrors::default();
     let spec = &definition["spec"];
     let mut kinds = Vec::new();
     for (at, version) in versions(spec).enumerate() {
@@ -42,7 +42,7 @@ fn text<'a>(value: &'a Value, member: &str) -> &'a str {
     value[member].as_str().unwrap_or_default()
 }
 
-fn kind(definition: &Value, version: &Value, path: &str, problems: &mut Problems) -> Kind {
+fn kind(definition: &Value, version: &Value, path: &str, problems: &mut FieldErrors) -> Kind {
     let (spec, given) = (&definition["spec"], &definition["status"]["acceptedNames"]);
     let names = if text(given, "plural").is_empty() { &spec["names"] } else { given };
     let group = text(spec, "group");
@@ -94,10 +94,12 @@ fn deprecated(spec: &Value, version: &Value) -> Option<Box<str>> {
     }
     let (group, kind, name) = (text(spec, "group"), text(&spec["names"], "kind"), text(version, "name"));
     let better = |other: &&Value| {
-        other["served"] == true && other["deprecated"] != true && priority::compare(text(other, "name"), name).is_lt()
+        other["served"] == true
+            && other["deprecated"] != true
+            && version_order::compare(text(other, "name"), name).is_lt()
     };
     let others = versions(spec).filter(better);
-    let best = others.map(|other| text(other, "name")).min_by(|a, b| priority::compare(a, b));
+    let best = others.map(|other| text(other, "name")).min_by(|a, b| version_order::compare(a, b));
     let instead = best.map(|best| format!("; use {group}/{best} {kind}")).unwrap_or_default();
     Some(format!("{group}/{name} {kind} is deprecated{instead}").into())
 }

@@ -1,6 +1,6 @@
 //! The OpenAPI v2 document in protobuf, as gnostic's `OpenAPIv2.proto` has it: a table of members by JSON name and number, and one walk.
 //! It knows what our document holds, not all that a document may.
-use crate::codec::protobuf::back::Back;
+use crate::codec::protobuf::reverse_writer::Back;
 use serde_json::Value;
 
 /// How a member is written.

@@ -1,6 +1,6 @@
 //! Tests of the documents: no reference hangs in the air, and what kubectl looks for is there.
 use super::{document, document_v2, hash, index, protobuf_v2};
-use crate::kinds::set::Kinds;
+use crate::kinds::registry::KindRegistry;
 use serde_json::Value;
 
 fn references<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
@@ -20,7 +20,7 @@ fn references<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
 
 #[test]
 fn every_reference_is_met() {
-    let kinds = Kinds::new([]);
+    let kinds = KindRegistry::new([]);
     for group in kinds.groups() {
         for version in kinds.versions(group) {
             let document = document(&kinds, group, version).expect("served");
@@ -37,7 +37,7 @@ fn every_reference_is_met() {
 
 #[test]
 fn kubectl_finds_what_it_looks_for() {
-    let kinds = Kinds::new([]);
+    let kinds = KindRegistry::new([]);
     let apps = document(&kinds, "apps", "v1").expect("served");
     let patch = &apps["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
     assert_eq!(patch["x-kubernetes-group-version-kind"]["kind"], "Deployment");
@@ -60,7 +60,7 @@ fn kubectl_finds_what_it_looks_for() {
 
 #[test]
 fn the_index_names_every_group() {
-    let kinds = Kinds::new([]);
+    let kinds = KindRegistry::new([]);
     let index = index(&kinds);
     let url = index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().expect("served");
     assert_eq!(url, format!("/openapi/v3/apis/apps/v1?hash={}", hash(&kinds, "apps", "v1")));
@@ -70,7 +70,7 @@ fn the_index_names_every_group() {
 
 #[test]
 fn every_operation_says_what_it_takes() {
-    let kinds = Kinds::new([]);
+    let kinds = KindRegistry::new([]);
     let mut names = std::collections::BTreeSet::new();
     for group in kinds.groups() {
         for version in kinds.versions(group) {
@@ -110,7 +110,7 @@ fn every_operation_says_what_it_takes() {
 
 #[test]
 fn v2_is_one_document_without_what_it_cannot_say() {
-    let document = document_v2(&Kinds::new([]));
+    let document = document_v2(&KindRegistry::new([]));
     let mut found = Vec::new();
     references(&document, &mut found);
     for reference in found {
@@ -180,7 +180,7 @@ fn below<'a>(members: &[(u64, &'a [u8])], number: u64) -> Vec<(u64, &'a [u8])> {
 
 #[test]
 fn v2_in_protobuf_has_the_numbers_of_gnostic() {
-    let json = document_v2(&Kinds::new([]));
+    let json = document_v2(&KindRegistry::new([]));
     let bytes = protobuf_v2(&json);
     let document = parts(&bytes);
     assert_eq!(document[0], (1, &b"2.0"[..]));

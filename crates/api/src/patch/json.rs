@@ -1,5 +1,5 @@
 //! JSON Patch (RFC 6902). It limits operations, what copies may grow to and how deep it all may nest, and does nothing else beside the crate.
-use crate::depth;
+use crate::codec::depth;
 use crate::limits::{OBJECT_BYTES_MAX, PATCH_OPERATIONS_MAX, PATCH_VALUES_MAX};
 use crate::status::Status;
 use json_patch::PatchOperation;
@@ -174,7 +174,7 @@ mod tests {
         let copies: Vec<_> = (0..20)
             .map(|at| json!({"op": "copy", "from": "/a", "path": format!("/a{}", "/a".repeat(1 << at))}))
             .collect();
-        let half = crate::depth::LEVELS_MAX / 2 + 40;
+        let half = crate::codec::depth::LEVELS_MAX / 2 + 40;
         let nested = (0..half).fold(json!({"a": 1}), |value, _| json!({"a": value}));
         let add = json!([{"op": "add", "path": format!("/a{}", "/a".repeat(half - 1)), "value": nested}]);
         let moved = json!([{"op": "add", "path": "/b", "value": nested}, {"op": "move", "from": "/b", "path": format!("/a{}", "/a".repeat(half - 1))}]);

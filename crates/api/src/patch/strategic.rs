@@ -2,7 +2,7 @@
 //!
 //! Directives: `$patch: replace | delete | merge`, `$retainKeys`, `$setElementOrder/LIST`, `$deleteFromPrimitiveList/LIST`.
 //! The rules are those of apimachinery's `strategicpatch`, for `kubectl apply` computes its patches by them.
-use super::words::Shown;
+use super::go_value::Shown;
 use crate::schema::structure::{Field, Message, Patch, Shape};
 use crate::status::Status;
 use serde_json::{Map, Value};

@@ -93,8 +93,8 @@ fn kept(hard: Value, used: Value) -> Arc<Object> {
     let mut value = quota(hard);
     value["status"] = json!({"used": used});
     let body = crate::kinds::body(RESOURCE, &value).expect("a body");
-    let key = crate::key::Key::new(RESOURCE, "d", "q");
-    Arc::new(body.join(key, crate::uid::Uid(1), crate::revision::Millis(1), crate::revision::Revision(7)))
+    let key = crate::object::key::Key::new(RESOURCE, "d", "q");
+    Arc::new(body.join(key, crate::object::uid::Uid(1), crate::revision::Millis(1), crate::revision::Revision(7)))
 }
 
 fn nothing(_: &str) -> Vec<Arc<Object>> {
@@ -104,7 +104,7 @@ fn nothing(_: &str) -> Vec<Arc<Object>> {
 #[test]
 fn a_charge_is_written_under_the_quota_revision_or_refused_in_words() {
     let new = pod(json!({"requests": {"cpu": "500m"}}));
-    let taken = Taken { resource: "pods", old: None, new: &new };
+    let taken = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = kept(json!({"pods": "2", "cpu": "1"}), json!({"pods": "1", "cpu": "500m"}));
     let writes = charge(std::slice::from_ref(&quota), &[taken], &nothing).expect("there is room");
     assert_eq!((writes.len(), writes[0].condition), (1, Condition::Revision(crate::revision::Revision(7))));
@@ -115,7 +115,7 @@ fn a_charge_is_written_under_the_quota_revision_or_refused_in_words() {
     assert_eq!(refused, want);
     let bare = pod(json!({}));
     let both = kept(json!({"limits.cpu": "1", "memory": "1Gi"}), json!({}));
-    let unsaid = charge(&[both], &[Taken { new: &bare, ..taken }], &nothing).expect_err("it does not say");
+    let unsaid = charge(&[both], &[ChargedObject { new: &bare, ..taken }], &nothing).expect_err("it does not say");
     assert_eq!(unsaid, "failed quota: q: must specify limits.cpu for: c; memory for: c");
 }
 
@@ -126,20 +126,20 @@ fn a_change_is_charged_for_what_it_takes_more() {
     let quota = || {
         kept(json!({"services.nodeports": "0", "services": "1"}), json!({"services.nodeports": "0", "services": "1"}))
     };
-    let change = Taken { resource: "services", old: Some(&old), new: &new };
+    let change = ChargedObject { resource: "services", old: Some(&old), new: &new };
     let refused = charge(&[quota()], &[change], &nothing).expect_err("no port is left");
     assert_eq!(
         refused,
         "exceeded quota: q, requested: services.nodeports=1, used: services.nodeports=0, limited: services.nodeports=0"
     );
-    let back = Taken { resource: "services", old: Some(&new), new: &old };
+    let back = ChargedObject { resource: "services", old: Some(&new), new: &old };
     assert_eq!(charge(&[quota()], &[back], &nothing), Ok(Vec::new()), "what becomes less costs nothing");
 }
 
 #[test]
 fn room_is_for_as_many_as_fit() {
     let new = pod(json!({"requests": {"cpu": "300m"}}));
-    let taken = Taken { resource: "pods", old: None, new: &new };
+    let taken = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = kept(json!({"pods": "9", "cpu": "1"}), json!({"pods": "0", "cpu": "0"}));
     let (room, why) = super::room(std::slice::from_ref(&quota), taken, 5, &nothing);
     let want = "exceeded quota: q, requested: cpu=300m, used: cpu=900m, limited: cpu=1";
@@ -152,7 +152,7 @@ fn room_is_for_as_many_as_fit() {
 #[test]
 fn what_has_gone_is_given_back_by_a_write_of_its_own() {
     let new = pod(json!({}));
-    let taken = Taken { resource: "pods", old: None, new: &new };
+    let taken = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = [kept(json!({"pods": "2"}), json!({"pods": "2"}))];
     assert!(charge(&quota, &[taken], &nothing).is_err(), "what is said counts");
     let writes = recount(&quota, &nothing);

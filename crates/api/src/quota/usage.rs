@@ -1,6 +1,6 @@
 //! What one object takes of everything that a quota can count, and under which names. It knows no quota.
 use super::Amounts;
-use crate::pod::resources::{self, amounts, limited, requested};
+use crate::kinds::core::pod::resources::{self, amounts, limited, requested};
 use crate::quantity::Quantity;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,21 +1,20 @@
 //! Defaults of the built-in kinds, as Kubernetes writes them when it decodes an object. They fill what is missing and change
 //! nothing that is there; applying them twice is applying them once.
 mod cluster;
-mod parts;
-mod pod;
 mod status;
 
-use self::parts::{inside, items, missing, set};
-use crate::base64::encode;
+use crate::format::base64::encode;
 use crate::kind::Kind;
+use crate::kinds::core::pod::defaults;
+use crate::kinds::defaults::{inside, items, missing, set};
 use serde_json::{Value, json};
 
 /// Fills in what an object of `kind` does not say.
 pub fn fill(kind: &Kind, value: &mut Value) {
     status::fill(kind, value);
     match (&*kind.group, &*kind.kind) {
-        ("", "Pod") => pod::pod(value),
-        ("", "PodTemplate") => pod::template(inside(value, "template")),
+        ("", "Pod") => defaults::pod(value),
+        ("", "PodTemplate") => defaults::template(inside(value, "template")),
         ("", "Service") => service(value),
         ("", "Namespace") => {
             // The label by which selectors find a namespace (KEP-2161).
@@ -39,7 +38,7 @@ pub fn fill(kind: &Kind, value: &mut Value) {
         ("apps", "ReplicaSet") => {
             let spec = inside(value, "spec");
             set(spec, "replicas", json!(1));
-            pod::template(inside(spec, "template"));
+            defaults::template(inside(spec, "template"));
         }
         ("apps", "StatefulSet") => stateful_set(inside(value, "spec")),
         ("apps", "DaemonSet") => daemon_set(inside(value, "spec")),
@@ -148,7 +147,7 @@ fn replication_controller(value: &mut Value) {
     }
     let spec = inside(value, "spec");
     set(spec, "replicas", json!(1));
-    pod::template(inside(spec, "template"));
+    defaults::template(inside(spec, "template"));
 }
 
 fn node(value: &mut Value) {
@@ -184,7 +183,7 @@ fn deployment(spec: &mut Value) {
         set(rolling, "maxUnavailable", json!("25%"));
         set(rolling, "maxSurge", json!("25%"));
     }
-    pod::template(inside(spec, "template"));
+    defaults::template(inside(spec, "template"));
 }
 
 fn stateful_set(spec: &mut Value) {
@@ -205,7 +204,7 @@ fn stateful_set(spec: &mut Value) {
         set(inside(claim, "spec"), "volumeMode", json!("Filesystem"));
         set(inside(claim, "status"), "phase", json!("Pending"));
     }
-    pod::template(inside(spec, "template"));
+    defaults::template(inside(spec, "template"));
 }
 
 fn daemon_set(spec: &mut Value) {
@@ -217,7 +216,7 @@ fn daemon_set(spec: &mut Value) {
         set(rolling, "maxUnavailable", json!(1));
         set(rolling, "maxSurge", json!(0));
     }
-    pod::template(inside(spec, "template"));
+    defaults::template(inside(spec, "template"));
 }
 
 fn job(spec: &mut Value) {
@@ -232,7 +231,7 @@ fn job(spec: &mut Value) {
     let replaced = if missing(spec, "podFailurePolicy") { "TerminatingOrFailed" } else { "Failed" };
     set(spec, "podReplacementPolicy", json!(replaced));
     failures(spec);
-    pod::template(inside(spec, "template"));
+    defaults::template(inside(spec, "template"));
 }
 
 /// A condition of a failed pod that is named is one that it has.
@@ -254,7 +253,7 @@ fn cron_job(spec: &mut Value) {
     set(spec, "failedJobsHistoryLimit", json!(1));
     let job = inside(inside(spec, "jobTemplate"), "spec");
     failures(job);
-    pod::template(inside(job, "template"));
+    defaults::template(inside(job, "template"));
 }
 
 fn network_policy(spec: &mut Value) {

@@ -1,11 +1,11 @@
 //! The members of an object of a built-in kind: unknown ones are taken out and named, wrong types refused, and what Kubernetes'
 //! decoder would not keep (nulls, zeros that mean absence, empty lists) goes, so that equal objects have equal bytes.
 //! It fills in nothing.
-use crate::base64;
+use crate::format::base64;
 use crate::limits::COMPLAINTS_MAX;
-use crate::place;
 use crate::quantity;
 use crate::schema::structure::{Field, Message, Shape, Type, message};
+use crate::validation::path;
 use serde_json::{Map, Value};
 
 /// What a walk finds.
@@ -43,7 +43,7 @@ impl Walk {
                 }
                 continue;
             }
-            let here = place::member(path, &name);
+            let here = path::member(path, &name);
             let Some(field) = message.field(&name) else {
                 members.remove(&name);
                 if self.unknown.len() < COMPLAINTS_MAX {
@@ -80,7 +80,7 @@ impl Walk {
                     return Err(self.mismatch(value, owner.short(), &format!("[]{}", go_type(field.kind))));
                 };
                 for (at, item) in items.iter_mut().enumerate() {
-                    self.element(owner, field, item, &place::item(path, at))?;
+                    self.element(owner, field, item, &path::item(path, at))?;
                 }
                 Ok(!items.is_empty())
             }
@@ -89,7 +89,7 @@ impl Walk {
                     return Err(self.mismatch(value, owner.short(), &format!("map[string]{}", go_type(field.kind))));
                 };
                 for (name, member) in members.iter_mut() {
-                    self.element(owner, field, member, &place::member(path, name))?;
+                    self.element(owner, field, member, &path::member(path, name))?;
                 }
                 Ok(!members.is_empty())
             }
@@ -160,7 +160,7 @@ impl Walk {
             ("bool", Value::Bool(_)) => Ok(()),
             ("array", Value::Array(items)) => {
                 for (at, item) in items.iter_mut().enumerate() {
-                    self.object(schema, item, &place::item(path, at))?;
+                    self.object(schema, item, &path::item(path, at))?;
                 }
                 Ok(())
             }

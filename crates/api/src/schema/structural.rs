@@ -1,9 +1,9 @@
 //! The structural schema of a CustomResourceDefinition (apiextensions.k8s.io/v1): read once, then used to prune, to default and to
 //! validate objects. It never looks an object up and never decides what is written.
+mod all_of;
 mod check;
-mod combine;
+mod default;
 mod embedded;
-mod fill;
 mod format;
 mod lint;
 pub mod node;
@@ -11,7 +11,7 @@ mod prune;
 
 pub use lint::lint;
 
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use node::Node;
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ pub struct Structural {
 impl Structural {
     /// Reads `openAPIV3Schema`; what is wrong with it goes to `problems`, below `path`.
     #[must_use]
-    pub fn read(source: &Value, path: &str, problems: &mut Problems) -> Self {
+    pub fn read(source: &Value, path: &str, problems: &mut FieldErrors) -> Self {
         Self { root: node::read(source, path, problems), source: source.clone() }
     }
 
@@ -46,7 +46,7 @@ impl Structural {
 
     /// Fills in the schema's `default`s.
     pub fn default(&self, value: &mut Value) {
-        fill::root(&self.root, value);
+        default::root(&self.root, value);
     }
 
     /// Whether it has any default to fill in.
@@ -56,7 +56,7 @@ impl Structural {
     }
 
     /// Everything in `value` that the schema does not allow; what is as it was in `old` was good enough when it was written (KEP-4008).
-    pub fn check(&self, value: &Value, old: Option<&Value>, problems: &mut Problems) {
+    pub fn check(&self, value: &Value, old: Option<&Value>, problems: &mut FieldErrors) {
         check::root(&self.root, value, old, problems);
     }
 

@@ -1,45 +1,34 @@
 //! What an object of a kind must be to be kept, in Kubernetes' words: values come decoded, pruned and defaulted. It changes
 //! nothing, asks nobody, and never refuses what Kubernetes accepts; where that is not known it stays silent.
 mod access;
-mod address;
-mod amounts;
+pub(crate) mod amounts;
 mod batch;
-mod certificate;
 mod config;
-mod container;
 mod csi;
-mod definition;
 mod device;
 mod endpoints;
-mod environment;
-mod event;
 mod flow;
 mod hooks;
-mod job_policy;
-mod job_status;
-mod labels;
-mod meta;
 mod network;
 mod node;
-mod os;
-mod placement;
-mod pod;
-mod pod_change;
-mod probe;
 mod scaling;
-mod security;
-mod service;
 mod status;
 mod storage;
-mod volume_source;
-mod words;
 mod workload;
 
-use crate::field::Problems;
 use crate::kind::{Kind, Schema};
-use crate::kinds::convert;
+use crate::kinds::apiextensions::custom_resource_definition::validation as definition;
+use crate::kinds::certificates::certificate_signing_request;
+use crate::kinds::core::event;
+use crate::kinds::core::pod::update;
+use crate::kinds::core::pod::validation as pod;
+use crate::kinds::core::service::validation;
+use crate::kinds::events::event as convert;
 use crate::schema::structural::Structural;
 use crate::status::Status;
+use crate::validation::checks;
+use crate::validation::invalid::FieldErrors;
+use crate::validation::metadata;
 use serde_json::Value;
 
 /// # Errors
@@ -48,8 +37,8 @@ pub fn new_object(kind: &Kind, value: &Value) -> Result<(), Status> {
     if !kind.stored() {
         return Ok(());
     }
-    let mut problems = Problems::default();
-    meta::new_object(kind, value, &mut problems);
+    let mut problems = FieldErrors::default();
+    metadata::new_object(kind, value, &mut problems);
     match &kind.schema {
         Schema::Custom(schema) => {
             schema.check(value, None, &mut problems);
@@ -60,7 +49,7 @@ pub fn new_object(kind: &Kind, value: &Value) -> Result<(), Status> {
             only_new(kind, value, &mut problems);
         }
     }
-    problems.refuse(kind, words::text(&value["metadata"], "name"))
+    problems.refuse(kind, checks::text(&value["metadata"], "name"))
 }
 
 /// # Errors
@@ -69,8 +58,8 @@ pub fn update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Resul
     if !kind.stored() {
         return Ok(());
     }
-    let mut problems = Problems::default();
-    meta::update(old, new, &mut problems);
+    let mut problems = FieldErrors::default();
+    metadata::update(old, new, &mut problems);
     match &kind.schema {
         Schema::Custom(schema) => {
             schema.check(new, Some(old), &mut problems);
@@ -86,26 +75,26 @@ pub fn update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Resul
                 change(kind, old, new, &mut problems);
             }
             "status" => status::update(kind, old, new, &mut problems),
-            "approval" => certificate::change(old, new, "approval", &mut problems),
+            "approval" => certificate_signing_request::change(old, new, "approval", &mut problems),
             "finalize" => status::finalizers(&new["spec"], &mut problems),
             "ephemeralcontainers" => {
                 content(kind, new, &mut problems);
-                pod_change::ephemeral(old, new, &mut problems);
+                update::ephemeral(old, new, &mut problems);
             }
             "resize" => {
                 content(kind, new, &mut problems);
-                pod_change::resize(old, new, &mut problems);
+                update::resize(old, new, &mut problems);
             }
             _ => {}
         },
     }
-    problems.refuse(kind, words::text(&new["metadata"], "name"))
+    problems.refuse(kind, checks::text(&new["metadata"], "name"))
 }
 
 /// Objects within an object are named as objects are.
-fn embedded(schema: &Structural, value: &Value, problems: &mut Problems) {
+fn embedded(schema: &Structural, value: &Value, problems: &mut FieldErrors) {
     for (path, inner) in schema.embedded(value) {
-        meta::embedded(inner, &path, problems);
+        metadata::embedded(inner, &path, problems);
     }
 }
 
@@ -117,7 +106,7 @@ fn differs(old: &Value, new: &Value) -> bool {
 }
 
 /// What holds of new and of changed objects.
-fn content(kind: &Kind, value: &Value, problems: &mut Problems) {
+fn content(kind: &Kind, value: &Value, problems: &mut FieldErrors) {
     let spec = &value["spec"];
     match (&*kind.group, &*kind.kind) {
         ("", own) => core(kind, own, value, problems),
@@ -126,7 +115,7 @@ fn content(kind: &Kind, value: &Value, problems: &mut Problems) {
         ("apps", "ReplicaSet") => workload::replica_set(spec, problems),
         ("apps", "StatefulSet") => workload::stateful_set(spec, problems),
         ("apps", "DaemonSet") => workload::daemon_set(spec, problems),
-        ("apps", "ControllerRevision") => words::not_negative(value, "", &["revision"], problems),
+        ("apps", "ControllerRevision") => checks::not_negative(value, "", &["revision"], problems),
         ("batch", "Job") => batch::job(spec, "spec", problems),
         ("batch", "CronJob") => batch::cron_job(spec, problems),
         ("coordination.k8s.io", "Lease") => config::lease(spec, problems),
@@ -151,13 +140,13 @@ fn content(kind: &Kind, value: &Value, problems: &mut Problems) {
 }
 
 /// What holds of objects of the core group.
-fn core(kind: &Kind, own: &str, value: &Value, problems: &mut Problems) {
+fn core(kind: &Kind, own: &str, value: &Value, problems: &mut FieldErrors) {
     let spec = &value["spec"];
     match own {
         "Pod" => pod::spec(spec, "spec", problems),
         "PodTemplate" => pod::template(&value["template"], "template", problems),
         "ReplicationController" => workload::replication_controller(spec, problems),
-        "Service" => service::service(spec, problems),
+        "Service" => validation::service(spec, problems),
         "Endpoints" => endpoints::endpoints(value, problems),
         "Event" => event::event(kind, value, problems),
         "ConfigMap" => config::config_map(value, problems),
@@ -173,7 +162,7 @@ fn core(kind: &Kind, own: &str, value: &Value, problems: &mut Problems) {
 }
 
 /// What holds of objects by which a cluster is run.
-fn cluster(kind: &Kind, value: &Value, problems: &mut Problems) {
+fn cluster(kind: &Kind, value: &Value, problems: &mut FieldErrors) {
     let spec = &value["spec"];
     match (&*kind.group, &*kind.kind) {
         ("admissionregistration.k8s.io", "MutatingWebhookConfiguration") => hooks::webhooks(value, true, problems),
@@ -181,7 +170,7 @@ fn cluster(kind: &Kind, value: &Value, problems: &mut Problems) {
         ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy") => hooks::policy(value, problems),
         ("admissionregistration.k8s.io", "ValidatingAdmissionPolicyBinding") => hooks::binding(spec, problems),
         ("apiregistration.k8s.io", "APIService") => hooks::api_service(value, problems),
-        ("certificates.k8s.io", "CertificateSigningRequest") => certificate::request(value, problems),
+        ("certificates.k8s.io", "CertificateSigningRequest") => certificate_signing_request::request(value, problems),
         ("flowcontrol.apiserver.k8s.io", "FlowSchema") => flow::schema(value, problems),
         ("flowcontrol.apiserver.k8s.io", "PriorityLevelConfiguration") => flow::level(value, problems),
         ("resource.k8s.io", "DeviceClass") => device::class(spec, problems),
@@ -199,11 +188,11 @@ fn cluster(kind: &Kind, value: &Value, problems: &mut Problems) {
 }
 
 /// What holds of new objects alone.
-fn only_new(kind: &Kind, value: &Value, problems: &mut Problems) {
+fn only_new(kind: &Kind, value: &Value, problems: &mut FieldErrors) {
     let spec = &value["spec"];
     match (&*kind.group, &*kind.kind) {
         ("", "Pod") => pod::new_pod(spec, problems),
-        ("", "Service") => service::new_service(spec, problems),
+        ("", "Service") => validation::new_service(spec, problems),
         ("events.k8s.io", "Event") => event::new_event(kind, value, problems),
         ("apps", "ControllerRevision") if value["data"].is_null() => {
             problems.required("data", "data is mandatory");
@@ -223,11 +212,11 @@ fn only_new(kind: &Kind, value: &Value, problems: &mut Problems) {
 }
 
 /// What may not change.
-fn change(kind: &Kind, old: &Value, new: &Value, problems: &mut Problems) {
+fn change(kind: &Kind, old: &Value, new: &Value, problems: &mut FieldErrors) {
     let (old_spec, new_spec) = (&old["spec"], &new["spec"]);
     match (&*kind.group, &*kind.kind) {
-        ("", "Pod") => pod_change::spec(old_spec, new_spec, problems),
-        ("", "Service") => service::change(old_spec, new_spec, problems),
+        ("", "Pod") => update::spec(old_spec, new_spec, problems),
+        ("", "Service") => validation::change(old_spec, new_spec, problems),
         ("", "ConfigMap") => config::config_map_change(old, new, problems),
         ("", "Secret") => config::secret_change(old, new, problems),
         ("", "Node") => node::change(old_spec, new_spec, problems),
@@ -237,7 +226,7 @@ fn change(kind: &Kind, old: &Value, new: &Value, problems: &mut Problems) {
         ("events.k8s.io", "Event") => event::change(kind, old, new, problems),
         ("apps", "Deployment" | "ReplicaSet" | "DaemonSet") => workload::change(old_spec, new_spec, problems),
         ("apps", "StatefulSet") => workload::stateful_set_change(old_spec, new_spec, problems),
-        ("apps", "ControllerRevision") => words::immutable(&old["data"], &new["data"], "data", problems),
+        ("apps", "ControllerRevision") => checks::immutable(&old["data"], &new["data"], "data", problems),
         ("autoscaling", "HorizontalPodAutoscaler") if old_spec != new_spec => {
             let least = i64::from(old_spec["minReplicas"] != 0);
             scaling::autoscaler(&convert::to_storage(kind, new.clone())["spec"], least, problems);
@@ -259,10 +248,12 @@ fn change(kind: &Kind, old: &Value, new: &Value, problems: &mut Problems) {
 }
 
 /// What may not change of objects by which a cluster is run.
-fn cluster_change(kind: &Kind, old: &Value, new: &Value, problems: &mut Problems) {
+fn cluster_change(kind: &Kind, old: &Value, new: &Value, problems: &mut FieldErrors) {
     let (old_spec, new_spec) = (&old["spec"], &new["spec"]);
     match (&*kind.group, &*kind.kind) {
-        ("certificates.k8s.io", "CertificateSigningRequest") => certificate::change(old, new, "", problems),
+        ("certificates.k8s.io", "CertificateSigningRequest") => {
+            certificate_signing_request::change(old, new, "", problems)
+        }
         ("resource.k8s.io", "ResourceClaim" | "ResourceClaimTemplate") => {
             device::claim_change(old_spec, new_spec, problems);
         }

@@ -1,7 +1,7 @@
 //! Tests of selectors: tables of the grammar, bad input, and that no text panics.
-use super::{Fields, Labels};
+use super::{FieldSelector, LabelSelector};
 use crate::facet::Facet;
-use crate::key::Key;
+use crate::object::key::Key;
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -34,25 +34,25 @@ fn the_grammar_of_query_strings() {
         ("x.y/z notin (q)", true),
     ];
     for (text, expected) in table {
-        assert_eq!(Labels::parse(text).expect(text).matches(&facet()), expected, "{text}");
+        assert_eq!(LabelSelector::parse(text).expect(text).matches(&facet()), expected, "{text}");
     }
 }
 
 #[test]
 fn bad_label_selectors_are_bad_requests() {
     for text in ["==", "a=b=c", "a in", "a in (", "a in (b", "a,,b", "a,", "!!a", "a b", "a>x", "-a=1", "a=?", "(a)"] {
-        let status = Labels::parse(text).expect_err(text);
+        let status = LabelSelector::parse(text).expect_err(text);
         assert_eq!((status.code, status.reason), (400, "BadRequest"), "{text}");
     }
-    let status = Labels::parse("==").expect_err("no key");
+    let status = LabelSelector::parse("==").expect_err("no key");
     assert_eq!(status.message, "found '==', expected: !, identifier, or 'end of string'");
-    let status = Labels::parse("a in (").expect_err("no values");
+    let status = LabelSelector::parse("a in (").expect_err("no values");
     assert_eq!(status.message, "unable to parse requirement: found '', expected: ',', ')' or identifier");
 }
 
 #[test]
 fn selector_objects() {
-    let of = |value| Labels::of(&value).map(|labels| labels.matches(&facet()));
+    let of = |value| LabelSelector::of(&value).map(|labels| labels.matches(&facet()));
     assert_eq!(of(json!(null)), Ok(false));
     assert_eq!(of(json!({})), Ok(true));
     assert_eq!(
@@ -62,20 +62,23 @@ fn selector_objects() {
     assert_eq!(of(json!({"matchExpressions": [{"key": "b", "operator": "DoesNotExist"}]})), Ok(false));
     assert!(of(json!({"matchExpressions": [{"key": "b", "operator": "In", "values": []}]})).is_err());
     assert!(of(json!({"matchExpressions": [{"key": "b", "operator": "Like"}]})).is_err());
-    assert!(Labels::of_map(&json!({"a": "1"})).matches_map(&json!({"a": "1", "z": "y"})));
+    assert!(LabelSelector::of_map(&json!({"a": "1"})).matches_map(&json!({"a": "1", "z": "y"})));
 }
 
 #[test]
 fn field_selectors() {
     let key = Key::new("pods", "d", "x");
     let known = ["spec.nodeName", "status.phase"];
-    let of = |text| Fields::parse(text, &known).map(|fields| fields.matches(&key, &facet()));
+    let of = |text| FieldSelector::parse(text, &known).map(|fields| fields.matches(&key, &facet()));
     assert_eq!(of("metadata.name=x,spec.nodeName==n1"), Ok(true));
     assert_eq!(of("metadata.namespace!=d"), Ok(false));
     assert_eq!(of("status.phase!=Failed"), Ok(true));
     assert_eq!(of("status.phase="), Ok(true));
-    assert_eq!(Fields::parse("spec.nodeName=a\\,b", &known).expect("escaped").exact("spec.nodeName"), Some("a,b"));
-    let status = Fields::parse("data.k=v", &[]).expect_err("unknown path");
+    assert_eq!(
+        FieldSelector::parse("spec.nodeName=a\\,b", &known).expect("escaped").exact("spec.nodeName"),
+        Some("a,b")
+    );
+    let status = FieldSelector::parse("data.k=v", &[]).expect_err("unknown path");
     assert_eq!(
         status.message,
         "\"data.k\" is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
@@ -89,8 +92,8 @@ proptest! {
     #[test]
     fn no_text_panics(text in ".{0,60}", mixed in "[a-z=!,()<> /\\\\]{0,40}") {
         for text in [text, mixed] {
-            let _ = Labels::parse(&text).map(|labels| labels.matches(&facet()));
-            let _ = Fields::parse(&text, &["spec.nodeName"]);
+            let _ = LabelSelector::parse(&text).map(|labels| labels.matches(&facet()));
+            let _ = FieldSelector::parse(&text, &["spec.nodeName"]);
         }
     }
 }

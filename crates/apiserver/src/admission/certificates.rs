@@ -1,8 +1,8 @@
 //! CertificateApproval, CertificateSigning and CertificateSubjectRestriction: who approves or signs a request for a certificate must be
 //! allowed to do that for its signer, and nobody gets the names of its administrators or of the cluster's own members by way of the API.
 use crate::identity::{ADMINISTRATORS, MASTERS};
-use api::admission::request::{Notes, Operation, Plugin, Request, text};
-use api::attempt::Attempt;
+use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
+use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
@@ -17,20 +17,25 @@ const REQUESTS: &str = "certificatesigningrequests.certificates.k8s.io";
 const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 
 /// The signer that the request is for, if it is changed through this subresource. It is that of the object as it was.
-fn signer<'a>(request: &Request<'a>, subresource: &str) -> Option<&'a str> {
+fn signer<'a>(request: &AdmissionRequest<'a>, subresource: &str) -> Option<&'a str> {
     let concerns = &*request.kind.resource == REQUESTS && request.subresource == subresource;
     let old = request.old.filter(|_| concerns && request.operation == Operation::Update)?;
     Some(text(&old["spec"], "signerName"))
 }
 
 /// Whether the asker may do this for a signer, or for all of its domain.
-fn may(request: &Request<'_>, verb: &str, signer: &str) -> bool {
+fn may(request: &AdmissionRequest<'_>, verb: &str, signer: &str) -> bool {
     let domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
-    let also = Attempt { verb, group: "certificates.k8s.io", resource: "signers", ..Attempt::default() };
-    [signer, domain.as_str()].into_iter().any(|name| (request.may)(&Attempt { name, ..also }))
+    let also = AuthorizationAttributes {
+        verb,
+        group: "certificates.k8s.io",
+        resource: "signers",
+        ..AuthorizationAttributes::default()
+    };
+    [signer, domain.as_str()].into_iter().any(|name| (request.may)(&AuthorizationAttributes { name, ..also }))
 }
 
-fn approval(request: &Request<'_>, object: &Value, _: &mut Notes) -> Result<(), Status> {
+fn approval(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     match signer(request, "approval") {
         Some(signer) if !may(request, "approve", signer) => {
             let why = format!("user not permitted to approve requests with signerName {signer:?}");
@@ -40,7 +45,7 @@ fn approval(request: &Request<'_>, object: &Value, _: &mut Notes) -> Result<(), 
     }
 }
 
-fn signing(request: &Request<'_>, object: &Value, _: &mut Notes) -> Result<(), Status> {
+fn signing(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     let same = request.old.is_some_and(|old| old["status"]["certificate"] == object["status"]["certificate"]);
     match signer(request, "status") {
         Some(signer) if !same && !may(request, "sign", signer) => {
@@ -51,7 +56,7 @@ fn signing(request: &Request<'_>, object: &Value, _: &mut Notes) -> Result<(), S
     }
 }
 
-fn subject(request: &Request<'_>, object: &Value, _: &mut Notes) -> Result<(), Status> {
+fn subject(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     if !request.is(Operation::Create, REQUESTS) {
         return Ok(());
     }
@@ -86,31 +91,31 @@ struct Wanted {
 
 /// `None` if it is no request.
 fn wanted(request: &str) -> Option<Wanted> {
-    let pem = api::base64::decode(request)?;
+    let pem = api::format::base64::decode(request)?;
     let (_, pem) = parse_x509_pem(&pem).ok()?;
     let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
     let subject = &request.certification_request_info.subject;
     let groups = subject.iter_organization().filter_map(|name| name.as_str().ok()).map(str::to_owned).collect();
-    Some(Wanted { groups, reserved: api::reserved::in_subject(subject.as_raw()) })
+    Some(Wanted { groups, reserved: api::reserved_names::in_subject(subject.as_raw()) })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::admission::request::Who;
+    use api::admission::request::UserInfo;
     use serde_json::json;
 
     /// What the three plug-ins say, for somebody who may do `verb` for `name` and nothing else.
     fn ask(may: (&str, &str), subresource: &str, old: Option<&Value>, new: &Value) -> Result<(), String> {
         let view = store::view::View::default();
         let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == REQUESTS).expect("the kind");
-        let request = Request {
+        let request = AdmissionRequest {
             operation: if old.is_some() { Operation::Update } else { Operation::Create },
             kind,
             subresource,
             namespace: "",
             name: "r",
-            user: Who { name: "bob", groups: &[] },
+            user: UserInfo { name: "bob", groups: &[] },
             dry_run: false,
             old,
             cluster: &view,
@@ -150,7 +155,7 @@ mod tests {
             let key = rcgen::KeyPair::generate().expect("a key");
             params.serialize_request(&key).expect("a request").pem().expect("PEM")
         };
-        let object = |signer: &str, pem: &str| json!({"spec": {"signerName": signer, "request": api::base64::encode(pem.as_bytes())}});
+        let object = |signer: &str, pem: &str| json!({"spec": {"signerName": signer, "request": api::format::base64::encode(pem.as_bytes())}});
         let masters = request(MASTERS);
         for group in [MASTERS, ADMINISTRATORS] {
             let told = ask(("", ""), "", None, &object(CLIENT_SIGNER, &request(group))).expect_err("refused");

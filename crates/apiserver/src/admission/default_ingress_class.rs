@@ -1,5 +1,5 @@
 //! DefaultIngressClass: an Ingress that names no class gets the cluster's default. Of several defaults the newest wins.
-use api::admission::request::{Operation, Plugin, Request, annotation};
+use api::admission::request::{AdmissionRequest, Operation, Plugin, annotation};
 use api::status::Status;
 use serde_json::Value;
 use std::cmp::Reverse;
@@ -11,7 +11,7 @@ const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 /// How an Ingress named its class before it had a field for it.
 const CLASS_BETA: &str = "kubernetes.io/ingress.class";
 
-fn admit(request: &Request<'_>, ingress: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, ingress: &mut Value) -> Result<(), Status> {
     let named =
         !ingress["spec"]["ingressClassName"].is_null() || ingress["metadata"]["annotations"].get(CLASS_BETA).is_some();
     if !request.is(Operation::Create, "ingresses.networking.k8s.io") || !ingress["spec"].is_object() || named {

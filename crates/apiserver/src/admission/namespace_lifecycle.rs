@@ -1,7 +1,7 @@
 //! NamespaceLifecycle: nothing new comes into a namespace that is not there or is going, and some namespaces stay.
-use crate::call::Call;
-use crate::read;
-use api::admission::request::{Notes, Operation, Plugin, Request};
+use crate::read::consistency;
+use crate::request::resource::ResourceRequest;
+use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use api::status::{Cause, Status};
 use serde_json::Value;
 use store::view::View;
@@ -11,7 +11,7 @@ pub const PLUGIN: Plugin = Plugin { name: "NamespaceLifecycle", admit: None, val
 /// Namespaces that nobody deletes.
 const KEPT: [&str; 3] = ["default", "kube-system", "kube-public"];
 
-fn validate(request: &Request<'_>, object: &Value, _: &mut Notes) -> Result<(), Status> {
+fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     if request.is(Operation::Delete, "namespaces") && KEPT.contains(&request.name) {
         return Err(request.forbidden(object, "this namespace may not be deleted"));
     }
@@ -23,14 +23,14 @@ fn validate(request: &Request<'_>, object: &Value, _: &mut Notes) -> Result<(), 
 ///
 /// # Errors
 /// 404 or 403 in Kubernetes' words.
-pub async fn place_open(call: &Call, view: &View, name: &str) -> Result<(), Status> {
+pub async fn check_namespace_active(call: &ResourceRequest, view: &View, name: &str) -> Result<(), Status> {
     let namespace = call.target.namespace.as_str();
     if namespace.is_empty() {
         return Ok(());
     }
     let found = match view.get("namespaces", "", namespace) {
         Some(found) => Some(found.clone()),
-        None => read::newest(&call.room).await?.get("namespaces", "", namespace).cloned(),
+        None => consistency::newest(&call.room).await?.get("namespaces", "", namespace).cloned(),
     };
     let found = found.ok_or_else(|| Status::not_found("", "namespaces", namespace))?;
     if found.facet.deleting.is_none() {

@@ -1,5 +1,5 @@
 //! PersistentVolumeClaimResize: a claim grows only when it is bound and its class says that it may.
-use api::admission::request::{Notes, Operation, Plugin, Request, annotation, text};
+use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, annotation, text};
 use api::quantity::Quantity;
 use api::status::Status;
 use serde_json::Value;
@@ -19,7 +19,7 @@ fn class(claim: &Value) -> &str {
     if older.is_empty() { text(&claim["spec"], "storageClassName") } else { older }
 }
 
-fn validate(request: &Request<'_>, claim: &Value, _: &mut Notes) -> Result<(), Status> {
+fn validate(request: &AdmissionRequest<'_>, claim: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     let Some(old) = request.old.filter(|_| request.is(Operation::Update, "persistentvolumeclaims")) else {
         return Ok(());
     };

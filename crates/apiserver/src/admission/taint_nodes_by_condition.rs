@@ -1,5 +1,5 @@
 //! TaintNodesByCondition: a new node takes no pods until it is known to be ready. The controller of nodes' lives takes the taint off.
-use api::admission::request::{Operation, Plugin, Request, items, text};
+use api::admission::request::{AdmissionRequest, Operation, Plugin, items, text};
 use api::status::Status;
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ pub const PLUGIN: Plugin = Plugin { name: "TaintNodesByCondition", admit: Some(a
 const KEY: &str = "node.kubernetes.io/not-ready";
 const EFFECT: &str = "NoSchedule";
 
-fn admit(request: &Request<'_>, node: &mut Value) -> Result<(), Status> {
+fn admit(request: &AdmissionRequest<'_>, node: &mut Value) -> Result<(), Status> {
     if !request.is(Operation::Create, "nodes") {
         return Ok(());
     }

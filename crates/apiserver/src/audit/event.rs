@@ -1,7 +1,7 @@
 //! An event of the audit stream (audit.k8s.io/v1), written straight from what is known of a request. It decides nothing and reads no policy.
+use crate::http::request::agent;
 use crate::identity::User;
-use crate::request::agent;
-use crate::trail::Trail;
+use crate::request::context::RequestContext;
 use api::audit::{Level, Stage};
 use api::revision::Millis;
 use bytes::Bytes;
@@ -104,7 +104,7 @@ impl Serialize for Shown<'_> {
 
 impl<'a> Event<'a> {
     /// Everything but the objects and what an answer says.
-    pub(super) fn new(trail: &'a Trail, stage: Stage, level: Level, code: u16) -> Self {
+    pub(super) fn new(trail: &'a RequestContext, stage: Stage, level: Level, code: u16) -> Self {
         let ended = stage != Stage::RequestReceived;
         Self {
             kind: "Event",
@@ -151,7 +151,7 @@ impl<'a> Event<'a> {
 const LINE_BYTES: usize = 1_024;
 
 /// Who was refused was refused by the rules alone if no rule let them pass.
-fn decision(trail: &Trail) -> BTreeMap<&'static str, &str> {
+fn decision(trail: &RequestContext) -> BTreeMap<&'static str, &str> {
     let (decision, reason) = trail.rule.as_ref().map_or(("forbid", ""), |rule| ("allow", &**rule));
     BTreeMap::from([(DECISION, decision), (REASON, reason)])
 }

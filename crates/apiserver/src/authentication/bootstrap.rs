@@ -1,6 +1,6 @@
 //! Bootstrap tokens (`abcdef.0123456789abcdef`): Secrets of kube-system, with which a new machine asks for its first certificate. The
 //! cluster's own join tokens have such names too, but keep a hash and no secret: they prove nothing here.
-use super::authenticator::{Authenticator, Known, Verdict};
+use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use crate::identity::User;
 use api::revision::Millis;
 use base64::Engine as _;
@@ -27,7 +27,7 @@ impl BootstrapTokens {
 }
 
 impl Authenticator for BootstrapTokens {
-    fn authenticate<'a>(&'a self, token: &'a str, _audiences: &'a [String]) -> BoxFuture<'a, Verdict> {
+    fn authenticate<'a>(&'a self, token: &'a str, _audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
         let known = async move {
             let Some((id, secret)) = parts(token) else { return Ok(None) };
             let now = Millis(rt::wall());
@@ -36,7 +36,7 @@ impl Authenticator for BootstrapTokens {
                 // It may have been made a moment ago, through another member.
                 user = proved(&*self.member.linearizable().await.map_err(|why| why.0)?, id, secret, now);
             }
-            Ok(user.map(|user| Known { user, audiences: Vec::new() }))
+            Ok(user.map(|user| TokenInfo { user, audiences: Vec::new() }))
         };
         known.boxed()
     }

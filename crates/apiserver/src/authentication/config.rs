@@ -1,9 +1,9 @@
 //! What an operator writes of others who know tokens, in Kubernetes' own files: an AuthenticationConfiguration
 //! (apiserver.config.k8s.io) for issuers of OpenID Connect, and a kubeconfig for a webhook. It reads texts; files are the caller's.
 use super::authenticator::Authenticator;
-use super::https::Client;
 use super::oidc::{Claim, Issuer, Oidc};
 use super::webhook::Webhook;
+use crate::outbound_https::Client;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;

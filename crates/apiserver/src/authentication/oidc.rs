@@ -1,12 +1,12 @@
 //! Tokens of an issuer that speaks OpenID Connect (Core 1.0, Discovery 1.0), as Kubernetes' structured authentication configuration
 //! describes it: whom to believe, and which claims are a user's name and groups. Its keys are fetched when they are first needed, and again
 //! when a token names one that is not known.
-use super::authenticator::{Authenticator, Known, Verdict};
-use super::https::Client;
+use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::jwt::{Jwt, audiences};
 use super::keys::PublicKey;
 use crate::identity::User;
 use crate::limits::{ISSUER_ASK_AGAIN, ISSUER_KEYS_KEPT};
+use crate::outbound_https::Client;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::Value;
@@ -94,7 +94,7 @@ impl Oidc {
         Ok(PublicKey::of_set(&self.client.ask(keys, None, None).await?))
     }
 
-    async fn known(&self, token: &str) -> Verdict {
+    async fn known(&self, token: &str) -> TokenResult {
         let Some(read) = Jwt::read(token).filter(|read| read.issuer() == self.issuer.url) else { return Ok(None) };
         let keys = self.keys(ISSUER_KEYS_KEPT).await?;
         let claims = match read.proved(&*keys) {
@@ -107,12 +107,12 @@ impl Oidc {
             }
         };
         let user = self.issuer.user(&claims, rt::wall() / 1_000)?;
-        Ok(Some(Known { user, audiences: Vec::new() }))
+        Ok(Some(TokenInfo { user, audiences: Vec::new() }))
     }
 }
 
 impl Authenticator for Oidc {
-    fn authenticate<'a>(&'a self, token: &'a str, _audiences: &'a [String]) -> BoxFuture<'a, Verdict> {
+    fn authenticate<'a>(&'a self, token: &'a str, _audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
         self.known(token).boxed()
     }
 }

@@ -1,10 +1,10 @@
 //! Tokens of service accounts. A signature is checked once; whether the account, and what the token is bound to, are still there is looked
 //! up each time, so that a token is worth nothing from the moment that its pod is gone.
-use super::authenticator::{Authenticator, Known, Verdict};
+use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::claims::{Claims, LEGACY_ISSUER, Named};
 use super::jwt::Jwt;
-use super::memory::Memory;
 use super::signer::{ISSUER, Signer};
+use super::token_cache::TokenCache;
 use crate::identity::User;
 use crate::limits::{TOKEN_LEEWAY, TOKEN_REMEMBERED};
 use api::object::Object;
@@ -22,13 +22,13 @@ pub struct ServiceAccounts {
     member: Member,
     signer: Arc<Signer>,
     /// Claims whose signature was checked.
-    proved: Memory<Arc<Claims>>,
+    proved: TokenCache<Arc<Claims>>,
 }
 
 impl ServiceAccounts {
     #[must_use]
     pub fn new(member: Member, signer: Arc<Signer>) -> Self {
-        Self { member, signer, proved: Memory::default() }
+        Self { member, signer, proved: TokenCache::default() }
     }
 
     /// `Ok(None)`: another has issued it.
@@ -45,7 +45,7 @@ impl ServiceAccounts {
         Ok(Some(claims))
     }
 
-    async fn known(&self, token: &str, asked: &[String]) -> Verdict {
+    async fn known(&self, token: &str, asked: &[String]) -> TokenResult {
         let Some(claims) = self.prove(token)? else { return Ok(None) };
         let now = Millis(rt::wall());
         claims.timely(now)?;
@@ -58,12 +58,12 @@ impl ServiceAccounts {
             }
             seen => seen,
         };
-        seen.map(|()| Some(Known { user: user(&claims), audiences: good_for }))
+        seen.map(|()| Some(TokenInfo { user: user(&claims), audiences: good_for }))
     }
 }
 
 impl Authenticator for ServiceAccounts {
-    fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, Verdict> {
+    fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
         self.known(token, audiences).boxed()
     }
 }

@@ -1,9 +1,9 @@
 //! A server of others that knows tokens: it is asked with a TokenReview (authentication.k8s.io/v1) and answers with its status.
-use super::authenticator::{Authenticator, Known, Verdict};
-use super::https::Client;
-use super::memory::Memory;
+use super::authenticator::{Authenticator, TokenInfo, TokenResult};
+use super::token_cache::TokenCache;
 use crate::identity::User;
 use crate::limits::{WEBHOOK_ATTEMPTS, WEBHOOK_KNOWN, WEBHOOK_PAUSE, WEBHOOK_UNKNOWN};
+use crate::outbound_https::Client;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -13,16 +13,16 @@ pub struct Webhook {
     client: Client,
     /// With what it is told who asks; empty: with nothing.
     bearer: String,
-    answers: Memory<Verdict>,
+    answers: TokenCache<TokenResult>,
 }
 
 impl Webhook {
     #[must_use]
     pub fn new(url: String, client: Client, bearer: String) -> Self {
-        Self { url, client, bearer, answers: Memory::default() }
+        Self { url, client, bearer, answers: TokenCache::default() }
     }
 
-    async fn known(&self, token: &str, audiences: &[String]) -> Verdict {
+    async fn known(&self, token: &str, audiences: &[String]) -> TokenResult {
         // An answer is for those who asked.
         let question = format!("{token}\n{}", audiences.join("\n"));
         if let Some(answer) = self.answers.get(&question) {
@@ -57,13 +57,13 @@ impl Webhook {
 }
 
 impl Authenticator for Webhook {
-    fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, Verdict> {
+    fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
         self.known(token, audiences).boxed()
     }
 }
 
 /// What an answer says to `asked`, the audiences that were named to it. A token for others proves nothing here.
-fn verdict(status: &Value, asked: &[String]) -> Verdict {
+fn verdict(status: &Value, asked: &[String]) -> TokenResult {
     if status["authenticated"] != true {
         return match status["error"].as_str().unwrap_or_default() {
             "" => Ok(None),
@@ -87,7 +87,7 @@ fn verdict(status: &Value, asked: &[String]) -> Verdict {
     let mut audiences = texts(&status["audiences"]);
     let told = !audiences.is_empty();
     audiences.retain(|one| asked.contains(one));
-    Ok(if told && audiences.is_empty() { None } else { Some(Known { user, audiences }) })
+    Ok(if told && audiences.is_empty() { None } else { Some(TokenInfo { user, audiences }) })
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The counters as a page in Prometheus' text format. It reads them and counts nothing.
 use super::{BOUNDS, Fixed, Metrics};
-use crate::room::Room;
+use crate::state::ServerState;
 use dashmap::DashMap;
 use rt::process::Usage;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// All that this server and its member count.
 #[must_use]
-pub fn print(room: &Room) -> String {
+pub fn print(room: &ServerState) -> String {
     let mut page = Page::default();
     let metrics = &room.metrics;
     page.family("apiserver_request_total", "counter", "Requests, by what was asked and answered.");

@@ -1,7 +1,7 @@
 //! Exec and attach: what is asked of which container. How it is then carried, `channels` (WebSocket) and `remote` (SPDY) know.
-use super::pod::{container, pod};
-use crate::call::Call;
-use crate::nodes::What;
+use super::pod_target::{container, pod};
+use crate::request::resource::ResourceRequest;
+use crate::streams::nodes::What;
 use api::object::Object;
 use api::status::Status;
 use serde_json::Value;
@@ -22,7 +22,7 @@ pub(super) struct Asked {
 ///
 /// # Errors
 /// 400 and 404 for what cannot be done.
-pub(super) async fn asked(call: &Call) -> Result<Asked, Status> {
+pub(super) async fn asked(call: &ResourceRequest) -> Result<Asked, Status> {
     let (object, pod) = pod(call).await?;
     let query = &call.query;
     if matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {

@@ -1,12 +1,12 @@
 //! `pods/log`: the text of a container's log, as it comes, plain or as the messages of a WebSocket.
-use super::pod::{container, open, pod};
-use crate::call::Call;
+use super::pod_target::{container, open, pod};
+use crate::http::request::{Content, Response, TEXT};
+use crate::http::websocket::{self, Handshake};
 use crate::limits::CHUNK_BYTES;
-use crate::nodes::What;
-use crate::query::invalid;
-use crate::request::{Content, Response, TEXT};
-use crate::websocket::{self, Handshake};
-use api::base64;
+use crate::request::options::invalid;
+use crate::request::resource::ResourceRequest;
+use crate::streams::nodes::What;
+use api::format::base64;
 use api::revision::Millis;
 use api::status::Status;
 use bytes::{Bytes, BytesMut};
@@ -22,7 +22,7 @@ const PROTOCOLS: [&str; 3] = ["", "binary.k8s.io", BASE64];
 
 /// # Errors
 /// 400, 403 for a WebSocket in none of our protocols, 404, 422 for options, and what the node refuses with.
-pub(super) async fn log(call: &Call) -> Result<Response, Status> {
+pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
     let (object, value) = pod(call).await?;
     let query = &call.query;
     let since_time = query.get("sinceTime").map(|text| {

@@ -1,17 +1,17 @@
 //! `pods/NAME/proxy` and `services/NAME/proxy`: a request handed on to a port of a pod, and the pod's answer handed back. The name may
 //! be `NAME`, `NAME:PORT`, `http:NAME:PORT` or `https:NAME:PORT`. It changes neither but for what speaks of one connection or of who asks,
 //! and for links, which it leads back below its own path. `nodes/NAME/proxy` is answered by `kubelet`.
-use super::kubelet;
 use super::links::{self, Base};
-use super::pod::open;
+use super::node_proxy;
+use super::pod_target::open;
 use super::tls;
 use crate::authentication::bearer;
-use crate::call::Call;
+use crate::http::request::{Content, Duplex, Pieces, Response, TEXT};
 use crate::limits::PROXY_ANSWER_MAX;
-use crate::nodes::What;
-use crate::read;
-use crate::request::{Content, Duplex, Pieces, Response, TEXT};
-use crate::route;
+use crate::read::consistency;
+use crate::request::info;
+use crate::request::resource::ResourceRequest;
+use crate::streams::nodes::What;
 use api::object::Object;
 use api::status::Status;
 use bytes::Bytes;
@@ -50,21 +50,21 @@ const SLICES: &str = "endpointslices.discovery.k8s.io";
 
 /// # Errors
 /// 400 for a name that is none, 404, 503 if there is nobody to answer, and what the node refuses with.
-pub(super) async fn proxy(call: Call) -> Result<Response, Status> {
+pub(super) async fn proxy(call: ResourceRequest) -> Result<Response, Status> {
     let path = call.request.uri.path();
     if call.target.rest.is_empty() && !path.ends_with('/') && matches!(call.request.method.as_str(), "GET" | "HEAD") {
         let query = call.request.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         let response = Response::new(301, TEXT, Content::Whole(Bytes::new()));
         return Ok(response.with(header::LOCATION, &format!("{path}/{query}")));
     }
-    let view = read::newest(&call.room).await?;
+    let view = consistency::newest(&call.room).await?;
     let (secret, name, port) = named(&call.target.name)?;
     let (pod, port) = match call.target.resource.as_str() {
         "pods" => of_pod(&call, &view, name, port, secret)?,
         "services" => of_service(&call, &view, name, port)?,
         _ => {
             let (name, port) = (name.to_owned(), port.to_owned());
-            return kubelet::answer(call, &view, &name, &port).await;
+            return node_proxy::answer(call, &view, &name, &port).await;
         }
     };
     let value = pod.value();
@@ -87,7 +87,13 @@ fn named(text: &str) -> Result<(bool, &str, &str), Status> {
     }
 }
 
-fn of_pod(call: &Call, view: &View, name: &str, port: &str, secret: bool) -> Result<(Arc<Object>, u16), Status> {
+fn of_pod(
+    call: &ResourceRequest,
+    view: &View,
+    name: &str,
+    port: &str,
+    secret: bool,
+) -> Result<(Arc<Object>, u16), Status> {
     let pod = view.get("pods", &call.target.namespace, name).cloned();
     let pod = pod.ok_or_else(|| call.kind.not_found(name))?;
     let port = match port {
@@ -102,7 +108,7 @@ fn of_pod(call: &Call, view: &View, name: &str, port: &str, secret: bool) -> Res
     Ok((pod, port))
 }
 
-fn of_service(call: &Call, view: &View, name: &str, port: &str) -> Result<(Arc<Object>, u16), Status> {
+fn of_service(call: &ResourceRequest, view: &View, name: &str, port: &str) -> Result<(Arc<Object>, u16), Status> {
     let namespace = &call.target.namespace;
     let service = view.get("services", namespace, name).ok_or_else(|| call.kind.not_found(name))?.value();
     let ports = service["spec"]["ports"].as_array().cloned().unwrap_or_default();
@@ -141,7 +147,7 @@ fn number(port: &str) -> Option<u16> {
 }
 
 /// Sends the request to the pod, and gives its answer; one that switches protocols becomes bytes both ways.
-async fn ask(call: &Call, stream: Box<dyn Duplex>, port: u16) -> Result<Response, Status> {
+async fn ask(call: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> Result<Response, Status> {
     let broken = |why: hyper::Error| Status::unavailable(format!("error trying to reach service: {why}"));
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
     drop(rt::spawn("proxy", async move {
@@ -188,8 +194,8 @@ fn compressed_page(headers: &HeaderMap) -> Option<bool> {
 }
 
 /// Where the pod's pages are for the client, and the path that is asked of the pod.
-fn places(call: &Call, port: u16) -> (Base, &str) {
-    let (proxy, rest) = route::cut(call.request.uri.path(), &call.target);
+fn places(call: &ResourceRequest, port: u16) -> (Base, &str) {
+    let (proxy, rest) = info::cut(call.request.uri.path(), &call.target);
     let hosts = [Some(pod_host(call, port)), client_host(call).map(str::to_owned)];
     (
         Base { path: proxy.to_owned(), hosts: hosts.into_iter().flatten().collect() },
@@ -197,18 +203,18 @@ fn places(call: &Call, port: u16) -> (Base, &str) {
     )
 }
 
-fn pod_host(call: &Call, port: u16) -> String {
+fn pod_host(call: &ResourceRequest, port: u16) -> String {
     format!("{}:{port}", call.target.name.replace(':', "-"))
 }
 
 /// The host by which the client calls this server.
-fn client_host(call: &Call) -> Option<&str> {
+fn client_host(call: &ResourceRequest) -> Option<&str> {
     let named = call.request.uri.authority().map(hyper::http::uri::Authority::as_str);
     named.or_else(|| call.request.header(header::HOST))
 }
 
 /// The request as the pod is asked it.
-fn handed_on(call: &Call, port: u16) -> Result<hyper::Request<Full<Bytes>>, Status> {
+fn handed_on(call: &ResourceRequest, port: u16) -> Result<hyper::Request<Full<Bytes>>, Status> {
     let request = &call.request;
     let query = request.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     // A path that was decoded is not decoded twice: what follows `/proxy` is taken as it was written.

@@ -1,6 +1,6 @@
 //! TLS to a pod behind the proxy. As a kube-apiserver's it checks no certificate (InsecureSkipVerify): the pod is known by its address, and
 //! what proves the caller was taken off the request before.
-use crate::request::Duplex;
+use crate::http::request::Duplex;
 use api::status::Status;
 use rustls::ClientConfig;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};

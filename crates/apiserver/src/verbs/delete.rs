@@ -1,22 +1,22 @@
 //! DELETE of one object: at once, or begun, when finalizers hold it or its pod is given time to end.
-use crate::admission::Door;
-use crate::body;
-use crate::call::{Call, MODIFIED};
+use crate::admission::AdmissionChain;
+use crate::admission::node_restriction;
 use crate::definition;
-use crate::draft;
+use crate::encoding::decode;
+use crate::encoding::object;
+use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
-use crate::node_restriction;
-use crate::query::{DeleteOptions, FieldValidation, Propagation, delete_options, revision};
-use crate::read;
-use crate::request::Response;
+use crate::read::consistency;
+use crate::request::options::{DeleteOptions, DeletionPropagation, FieldValidation, delete_options, revision};
+use crate::request::resource::{MODIFIED, ResourceRequest};
 use crate::service;
-use crate::shape;
-use crate::submit::submit;
+use crate::write::metadata;
+use crate::write::submit::submit;
 use api::admission::request::Operation;
 use api::command::{Change, Condition, Refusal, Write};
+use api::injected_bugs::{Bug, injected};
 use api::kind::DeleteReturns;
 use api::object::Object;
-use api::planted::{Bug, planted};
 use api::revision::Millis;
 use api::schema::structure::DELETE_OPTIONS;
 use api::status::Status;
@@ -38,37 +38,41 @@ const PODS_STAY: &str = "child pods are preserved by default when jobs are delet
 
 /// # Errors
 /// 403 for what is the system's, 404, 409 for preconditions, 422 for options.
-pub async fn delete(call: &Call) -> Result<Response, Status> {
+pub async fn delete(call: &ResourceRequest) -> Result<Response, Status> {
     let options = &read_options(call)?;
     let response = deleted(call, options).await?;
     let warns = &*call.kind.resource == JOBS && options.propagation.is_none();
     Ok(if warns { response.warn(&[PODS_STAY.to_owned()]) } else { response })
 }
 
-async fn deleted(call: &Call, options: &DeleteOptions) -> Result<Response, Status> {
+async fn deleted(call: &ResourceRequest, options: &DeleteOptions) -> Result<Response, Status> {
     let key = call.key(&call.target.name);
     if &*key.resource == PRIORITY_CLASSES && SYSTEM_CLASSES.contains(&&*key.name) {
         let why = "this is a system priority class and cannot be deleted";
         return Err(Status::forbidden(&call.kind.group, &call.kind.plural, &key.name, why));
     }
     for attempt in 1..=WRITE_ATTEMPTS {
-        let mut view = if attempt == 1 { read::for_write(&call.room).await? } else { read::newest(&call.room).await? };
+        let mut view = if attempt == 1 {
+            consistency::for_write(&call.room).await?
+        } else {
+            consistency::newest(&call.room).await?
+        };
         if view.get_key(&key).is_none() {
-            view = read::newest(&call.room).await?;
+            view = consistency::newest(&call.room).await?;
         }
         let current = view.get_key(&key).cloned().ok_or_else(|| call.not_found())?;
         preconditions(call, options, &current)?;
         let plan = plan(call, &view, options, &current)?;
-        let gone = matches!(plan, Plan::Gone(_));
+        let gone = matches!(plan, DeleteOutcome::Gone(_));
         let writes = match plan {
-            Plan::Nothing => return shape::one(call, stays(options), &current),
-            Plan::Begin(value) if options.dry_run => return shape::answer(call, stays(options), &value),
-            Plan::Gone(_) if options.dry_run => return answer(call, options, &current, gone),
-            Plan::Begin(value) => {
-                let change = Change::Put(body::stored(call, &value)?);
+            DeleteOutcome::Nothing => return object::one(call, stays(options), &current),
+            DeleteOutcome::Begin(value) if options.dry_run => return object::answer(call, stays(options), &value),
+            DeleteOutcome::Gone(_) if options.dry_run => return answer(call, options, &current, gone),
+            DeleteOutcome::Begin(value) => {
+                let change = Change::Put(decode::stored(call, &value)?);
                 vec![Write { key: key.clone(), condition: Condition::Revision(current.revision), change }]
             }
-            Plan::Gone(writes) => writes,
+            DeleteOutcome::Gone(writes) => writes,
         };
         match submit(call, view.revision(), writes).await? {
             Ok(objects) => {
@@ -86,14 +90,14 @@ async fn deleted(call: &Call, options: &DeleteOptions) -> Result<Response, Statu
 ///
 /// # Errors
 /// 400, 413, 415 for the body, 422 for values out of range.
-pub fn read_options(call: &Call) -> Result<DeleteOptions, Status> {
+pub fn read_options(call: &ResourceRequest) -> Result<DeleteOptions, Status> {
     // Unknown fields of options are let pass by Kubernetes, too.
-    let decoded = body::other(&call.request, DELETE_OPTIONS, FieldValidation::Ignore)?;
+    let decoded = decode::other(&call.request, DELETE_OPTIONS, FieldValidation::Ignore)?;
     delete_options(&call.query, decoded.map(|decoded| decoded.value).as_ref())
 }
 
 /// What a delete does.
-pub enum Plan {
+pub enum DeleteOutcome {
     /// It has begun already, and nothing new was asked.
     Nothing,
     /// The object stays, marked.
@@ -105,43 +109,48 @@ pub enum Plan {
 ///
 /// # Errors
 /// 403 of a plug-in, 400 for an object whose metadata is damaged.
-pub fn plan(call: &Call, view: &View, options: &DeleteOptions, current: &Arc<Object>) -> Result<Plan, Status> {
+pub fn plan(
+    call: &ResourceRequest,
+    view: &View,
+    options: &DeleteOptions,
+    current: &Arc<Object>,
+) -> Result<DeleteOutcome, Status> {
     node_restriction::delete(call, current)?;
-    let old = shape::value(call, current);
+    let old = object::value(call, current);
     // An Eviction is something created of a pod.
     let operation = if call.target.subresource == "eviction" { Operation::Create } else { Operation::Delete };
-    Door { call, view, operation, dry_run: options.dry_run, old: Some(&old) }.validate(&old)?;
+    AdmissionChain { call, view, operation, dry_run: options.dry_run, old: Some(&old) }.validate(&old)?;
     let mut new = old.clone();
     let grace = grace_seconds(call, options, &old);
-    let meta = draft::meta(&call.kind, &mut new)?;
-    finalizers(meta, options.propagation.or_else(|| usual(&call.kind.resource, meta)));
+    let meta = metadata::meta(&call.kind, &mut new)?;
+    finalizers(meta, options.propagation.or_else(|| default_propagation(&call.kind.resource, meta)));
     let held = meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
     let namespace = &*call.kind.resource == "namespaces";
     let held = held || (namespace && !empty(old.get("spec").and_then(|spec| spec.get("finalizers"))));
-    let held = held && !planted(Bug::DeletesHeld);
-    let begun = draft::text(&old, "deletionTimestamp");
+    let held = held && !injected(Bug::DeletesHeld);
+    let begun = metadata::text(&old, "deletionTimestamp");
     if grace == 0 && !held {
         let key = current.key.clone();
         let mut writes = vec![Write { key, condition: Condition::Revision(current.revision), change: Change::Delete }];
         writes.extend(service::release(call, view, &old));
-        return Ok(Plan::Gone(writes));
+        return Ok(DeleteOutcome::Gone(writes));
     }
     let had = old["metadata"]["deletionGracePeriodSeconds"].as_u64();
     if begun.is_empty() || had.is_some_and(|had| grace < had) {
-        let meta = draft::meta(&call.kind, &mut new)?;
+        let meta = metadata::meta(&call.kind, &mut new)?;
         meta.insert("deletionTimestamp".into(), Millis(rt::wall() + grace * 1_000).rfc3339().into());
         if !namespace {
             meta.insert("deletionGracePeriodSeconds".into(), grace.into());
         }
         if meta.contains_key("generation") {
-            draft::bump(&old, &mut new);
+            metadata::bump(&old, &mut new);
         }
         if namespace {
             new["status"]["phase"] = "Terminating".into();
         }
         definition::terminate(&call.kind, &mut new);
     }
-    if new == old { Ok(Plan::Nothing) } else { Ok(Plan::Begin(new)) }
+    if new == old { Ok(DeleteOutcome::Nothing) } else { Ok(DeleteOutcome::Begin(new)) }
 }
 
 fn empty(list: Option<&Value>) -> bool {
@@ -149,21 +158,21 @@ fn empty(list: Option<&Value>) -> bool {
 }
 
 /// What becomes of the dependents if nobody says: of these kinds they stay, as old clients expect.
-fn usual(resource: &str, meta: &serde_json::Map<String, Value>) -> Option<Propagation> {
+fn default_propagation(resource: &str, meta: &serde_json::Map<String, Value>) -> Option<DeletionPropagation> {
     let said = |finalizer: &Value| *finalizer == FOREGROUND || *finalizer == ORPHAN;
     let said = meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| list.iter().any(said));
-    (KEEP_DEPENDENTS.contains(&resource) && !said).then_some(Propagation::Orphan)
+    (KEEP_DEPENDENTS.contains(&resource) && !said).then_some(DeletionPropagation::Orphan)
 }
 
 /// The policy as finalizers: the garbage collector takes them off when it has done its part.
-fn finalizers(meta: &mut serde_json::Map<String, Value>, propagation: Option<Propagation>) {
+fn finalizers(meta: &mut serde_json::Map<String, Value>, propagation: Option<DeletionPropagation>) {
     let Some(propagation) = propagation else { return };
     let mut list: Vec<Value> = meta.get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
     list.retain(|finalizer| *finalizer != FOREGROUND && *finalizer != ORPHAN);
     match propagation {
-        Propagation::Background => {}
-        Propagation::Foreground => list.push(FOREGROUND.into()),
-        Propagation::Orphan => list.push(ORPHAN.into()),
+        DeletionPropagation::Background => {}
+        DeletionPropagation::Foreground => list.push(FOREGROUND.into()),
+        DeletionPropagation::Orphan => list.push(ORPHAN.into()),
     }
     if list.is_empty() {
         meta.remove("finalizers");
@@ -173,7 +182,7 @@ fn finalizers(meta: &mut serde_json::Map<String, Value>, propagation: Option<Pro
 }
 
 /// How long the object is given: only pods that run somewhere are given any time.
-fn grace_seconds(call: &Call, options: &DeleteOptions, pod: &Value) -> u64 {
+fn grace_seconds(call: &ResourceRequest, options: &DeleteOptions, pod: &Value) -> u64 {
     let runs = &*call.kind.resource == "pods"
         && !pod["spec"]["nodeName"].as_str().unwrap_or_default().is_empty()
         && !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
@@ -192,7 +201,7 @@ fn grace_seconds(call: &Call, options: &DeleteOptions, pod: &Value) -> u64 {
 ///
 /// # Errors
 /// 409 if it is not.
-pub fn preconditions(call: &Call, options: &DeleteOptions, current: &Object) -> Result<(), Status> {
+pub fn preconditions(call: &ResourceRequest, options: &DeleteOptions, current: &Object) -> Result<(), Status> {
     let kind = &call.kind;
     let conflict = |why: String| Status::conflict(&kind.group, &kind.kind, &call.target.name, &why);
     if let Some(uid) = options.uid.as_ref().filter(|uid| **uid != current.uid.to_string()) {
@@ -218,17 +227,22 @@ fn stays(options: &DeleteOptions) -> u16 {
 }
 
 /// The object if it stays or its kind answers so, else a Status.
-fn answer(call: &Call, options: &DeleteOptions, object: &Arc<Object>, gone: bool) -> Result<Response, Status> {
+fn answer(
+    call: &ResourceRequest,
+    options: &DeleteOptions,
+    object: &Arc<Object>,
+    gone: bool,
+) -> Result<Response, Status> {
     if !gone {
-        return shape::one(call, stays(options), object);
+        return object::one(call, stays(options), object);
     }
     if call.kind.delete_returns == DeleteReturns::Object {
-        return shape::one(call, 200, object);
+        return object::one(call, 200, object);
     }
     let mut details = json!({"name": call.target.name, "kind": &*call.kind.plural, "uid": object.uid.to_string()});
     if !call.kind.group.is_empty() {
         details["group"] = (*call.kind.group).into();
     }
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
-    shape::plain(call.form, 200, &status)
+    object::plain(call.form, 200, &status)
 }

@@ -1,16 +1,16 @@
 //! PATCH: the four kinds of patch, each a function of the object as it is, applied by the read-modify-write of `update`.
-use crate::body;
-use crate::call::{Call, MODIFIED};
-use crate::draft;
+use crate::encoding::decode;
+use crate::encoding::negotiation::{Patch, media};
+use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
-use crate::negotiate::{Patch, media};
-use crate::query::{FieldValidation, WriteOptions, invalid, write_options};
-use crate::request::Response;
+use crate::request::options::{FieldValidation, WriteOptions, invalid, write_options};
+use crate::request::resource::{MODIFIED, ResourceRequest};
 use crate::rules;
 use crate::verbs::{create, update};
-use api::apply::place::Place;
-use api::go;
+use crate::write::metadata;
+use api::format::go;
 use api::schema;
+use api::server_side_apply::schema_path::SchemaPath;
 use api::status::{Cause, Status};
 use hyper::header::CONTENT_TYPE;
 use serde_json::Value;
@@ -20,7 +20,7 @@ const CUSTOM: &str = "application/json-patch+json, application/merge-patch+json,
 
 /// # Errors
 /// 415 for an unknown kind of patch, 422 for one that cannot be applied, else as `update::change`.
-pub async fn patch(call: &Call) -> Result<Response, Status> {
+pub async fn patch(call: &ResourceRequest) -> Result<Response, Status> {
     let (way, patch, options, duplicates) = read(call).await?;
     if way == Patch::Apply {
         return apply(call, &options, patch, &duplicates).await;
@@ -29,11 +29,11 @@ pub async fn patch(call: &Call) -> Result<Response, Status> {
     let make = |current: &std::sync::Arc<api::object::Object>, old: &Value| {
         let mut new = rules::patch(&call.kind, way, old, &patch)?;
         settle(call, &mut new)?;
-        draft::unmoved(call, current, &new)?;
+        metadata::check_uid_unchanged(call, current, &new)?;
         let mut complaints = duplicates.clone();
-        let read = schema::read_fields(&call.kind, &mut new).map_err(|why| unfit(way, &patch, &new, &why));
+        let read = schema::read_fields(&call.kind, &mut new).map_err(|why| invalid_patch(way, &patch, &new, &why));
         complaints.extend(read?.into_iter().map(|path| format!("unknown field \"{path}\"")));
-        Ok((new, body::judge(&call.kind, options.validation, complaints)?))
+        Ok((new, decode::apply_field_validation(&call.kind, options.validation, complaints)?))
     };
     update::change(call, &options, bound, make).await
 }
@@ -42,7 +42,7 @@ pub async fn patch(call: &Call) -> Result<Response, Status> {
 ///
 /// # Errors
 /// 415, 400, 422.
-pub async fn read(call: &Call) -> Result<(Patch, Value, WriteOptions, Vec<String>), Status> {
+pub async fn read(call: &ResourceRequest) -> Result<(Patch, Value, WriteOptions, Vec<String>), Status> {
     let unsupported = || {
         if call.kind.custom() {
             let message =
@@ -77,8 +77,13 @@ pub async fn read(call: &Call) -> Result<(Patch, Value, WriteOptions, Vec<String
             "Required value: is required for apply patch",
         ));
     }
-    let form = if way == Patch::Apply { crate::negotiate::Body::Yaml } else { crate::negotiate::Body::Json };
-    let decoded = body::aside(form, &call.request.body, move |bytes| rules::decode_patch(way, bytes)).await?;
+    let form = if way == Patch::Apply {
+        crate::encoding::negotiation::Body::Yaml
+    } else {
+        crate::encoding::negotiation::Body::Json
+    };
+    let decoded =
+        decode::decode_blocking(form, &call.request.body, move |bytes| rules::decode_patch(way, bytes)).await?;
     let (patch, duplicates) = decoded;
     let fits = if way == Patch::Json { patch.is_array() } else { patch.is_object() };
     if fits {
@@ -89,17 +94,17 @@ pub async fn read(call: &Call) -> Result<(Patch, Value, WriteOptions, Vec<String
 }
 
 /// Whether the patch says which revision it is meant for.
-pub(super) fn names_revision(way: Patch, patch: &Value) -> bool {
+pub(crate) fn names_revision(way: Patch, patch: &Value) -> bool {
     match way {
         Patch::Json => patch.as_array().is_some_and(|operations| {
             operations.iter().any(|operation| operation["path"] == "/metadata/resourceVersion")
         }),
-        _ => !draft::text(patch, "resourceVersion").is_empty(),
+        _ => !metadata::text(patch, "resourceVersion").is_empty(),
     }
 }
 
 /// 422 for a patch that makes what is no object of its kind.
-fn unfit(way: Patch, patch: &Value, patched: &Value, why: &str) -> Status {
+fn invalid_patch(way: Patch, patch: &Value, patched: &Value, why: &str) -> Status {
     let shown = if way == Patch::Strategic { go::plain(patch) } else { patched.to_string() };
     let message = format!("Invalid value: {}: {why}", go::quoted(&shown));
     let mut status = Status::new(422, "Invalid", format!(" \"\" is invalid: patch: {message}")).detailed();
@@ -108,10 +113,10 @@ fn unfit(way: Patch, patch: &Value, patched: &Value, why: &str) -> Status {
 }
 
 /// What no patch changes: which object it is.
-fn settle(call: &Call, new: &mut Value) -> Result<(), Status> {
-    draft::identify(&call.kind, new)?;
-    draft::place(call, new)?;
-    let name = draft::text(new, "name");
+fn settle(call: &ResourceRequest, new: &mut Value) -> Result<(), Status> {
+    metadata::check_type_meta(&call.kind, new)?;
+    metadata::set_namespace(call, new)?;
+    let name = metadata::text(new, "name");
     if name != call.target.name {
         let message =
             format!("the name of the object ({name}) does not match the name on the URL ({})", call.target.name);
@@ -122,7 +127,7 @@ fn settle(call: &Call, new: &mut Value) -> Result<(), Status> {
 
 /// Server-side apply: creates what is not there.
 async fn apply(
-    call: &Call,
+    call: &ResourceRequest,
     options: &WriteOptions,
     mut wanted: Value,
     duplicates: &[String],
@@ -132,9 +137,9 @@ async fn apply(
         let why = "Incorrect version specified in apply patch. Specified patch version: ";
         return Err(Status::bad_request(format!("{why}{said}, expected: {expected}")));
     }
-    draft::identify(&call.kind, &mut wanted)?;
-    draft::place(call, &mut wanted)?;
-    let meta = draft::meta(&call.kind, &mut wanted)?;
+    metadata::check_type_meta(&call.kind, &mut wanted)?;
+    metadata::set_namespace(call, &mut wanted)?;
+    let meta = metadata::meta(&call.kind, &mut wanted)?;
     if meta.get("managedFields").is_some_and(|fields| !fields.is_null()) {
         return Err(Status::bad_request("metadata.managedFields must be nil"));
     }
@@ -144,11 +149,11 @@ async fn apply(
     if !unknown.is_empty() {
         return Err(undeclared(call, &unknown));
     }
-    api::apply::check(Place::of(&call.kind), &wanted).map_err(|why| untyped(call, &why))?;
+    api::server_side_apply::check(SchemaPath::of(&call.kind), &wanted).map_err(|why| untyped(call, &why))?;
     let warnings = twice(options, duplicates, &call.request.body)?;
-    let bound = !draft::text(&wanted, "resourceVersion").is_empty();
+    let bound = !metadata::text(&wanted, "resourceVersion").is_empty();
     let make = |current: &std::sync::Arc<api::object::Object>, old: &Value| {
-        draft::unmoved(call, current, &wanted)?;
+        metadata::check_uid_unchanged(call, current, &wanted)?;
         let new = rules::apply(call, Some(old), &wanted, options)?;
         Ok((new, Vec::new()))
     };
@@ -160,8 +165,8 @@ async fn apply(
             Err(status) if absent(&status) => {}
             other => return Ok(other?.warn(&warnings)),
         }
-        create::may(call).await?;
-        let uid = draft::text(&wanted, "uid");
+        create::authorize_create(call).await?;
+        let uid = metadata::text(&wanted, "uid");
         if !uid.is_empty() {
             let why =
                 format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
@@ -181,14 +186,14 @@ async fn apply(
 }
 
 /// What is applied must be known whatever the client says of unknown fields, for nobody could own it otherwise.
-fn undeclared(call: &Call, unknown: &[String]) -> Status {
+fn undeclared(call: &ResourceRequest, unknown: &[String]) -> Status {
     let told: Vec<String> = unknown.iter().map(|path| format!(".{path}: field not declared in schema")).collect();
     let told = if told.len() == 1 { told.concat() } else { format!("errors:\n  {}", told.join("\n  ")) };
     untyped(call, &told)
 }
 
 /// The document is none of its kind.
-fn untyped(call: &Call, told: &str) -> Status {
+fn untyped(call: &ResourceRequest, told: &str) -> Status {
     let (target, kind) = (&call.target, &call.kind);
     let what = format!("{}/{}; {}/{}, Kind={}", target.namespace, target.name, kind.group, kind.version, kind.kind);
     Status::new(500, "", format!("failed to create typed patch object ({what}): {told}"))

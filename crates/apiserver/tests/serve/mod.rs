@@ -2,12 +2,12 @@
 #![allow(dead_code, reason = "each test uses its part")]
 pub mod clock;
 
+use apiserver::http::request::{Content, Duplex, Request};
 use apiserver::http::{Identity, Server};
 use apiserver::identity::User;
-use apiserver::nodes::{Nodes, PodStream, What};
-use apiserver::request::{Content, Duplex, Request};
-use apiserver::room::Parts;
 use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
+use apiserver::streams::nodes::{Nodes, PodStream, What};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};
@@ -21,8 +21,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// A server without sockets, founded.
 pub async fn alone() -> ApiServer {
-    let server = ApiServer::new(Parts::new(consensus::Member::alone()));
-    apiserver::founding::found(&server, 6443).await.expect("a cluster is founded");
+    let server = ApiServer::new(ServerConfig::new(consensus::Member::alone()));
+    apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
     server
 }
 
@@ -89,8 +89,8 @@ async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin:
 pub async fn with_pod() -> (ApiServer, Arc<Mutex<Vec<PodStream>>>) {
     let asked = Arc::new(Mutex::new(Vec::new()));
     let nodes: Arc<dyn Nodes> = Arc::new(Echo { asked: asked.clone() });
-    let api = ApiServer::new(Parts { nodes: Some(nodes), ..Parts::new(consensus::Member::alone()) });
-    apiserver::founding::found(&api, 6443).await.expect("founded");
+    let api = ApiServer::new(ServerConfig { nodes: Some(nodes), ..ServerConfig::new(consensus::Member::alone()) });
+    apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
     let pod = r#"{"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}"#;
     let pods = "/api/v1/namespaces/default/pods";
     assert_eq!(ask(&api, "POST", pods, &[], pod).await.code, 201);
@@ -158,7 +158,7 @@ pub async fn ask_as(
 }
 
 /// Code, headers and all bytes of a response.
-pub async fn whole(response: apiserver::request::Response) -> (u16, HeaderMap, Vec<u8>) {
+pub async fn whole(response: apiserver::http::request::Response) -> (u16, HeaderMap, Vec<u8>) {
     let body = match response.content {
         Content::Whole(bytes) => bytes.to_vec(),
         Content::Pieces(pieces) => {

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::Method;
 use serde_json::Value;
-use simulation::whole::evidence::{Seen, Watched, Watches};
-use simulation::whole::spoken::{Speech, Spoken};
+use simulation::evidence::api_calls::{ApiCall, Speech};
+use simulation::evidence::{Seen, Watched, Watches};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -85,7 +85,7 @@ impl Client {
         }
         let (method, path) = (method.to_owned(), path.to_owned());
         let (by, answered) = (String::new(), answer.clone());
-        self.record.speech.add(Spoken { begin: begin.0, end: end.0, method, path, name, by, code, answer: answered });
+        self.record.speech.add(ApiCall { begin: begin.0, end: end.0, method, path, name, by, code, answer: answered });
         Some((code, answer))
     }
 

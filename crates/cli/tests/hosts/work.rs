@@ -3,7 +3,7 @@
 use super::client::{Client, Record, revision};
 use crate::client::Target;
 use serde_json::{Value, json};
-use simulation::whole::workload::COUNTER;
+use simulation::workloads::COUNTER;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

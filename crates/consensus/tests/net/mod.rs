@@ -2,8 +2,8 @@
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
 use api::command::{Change, Command, CommandId, Condition, Outcome, Write};
 use api::facet::Facet;
-use api::key::Key;
 use api::object::Body;
+use api::object::key::Key;
 use api::revision::Revision;
 use bytes::Bytes;
 use consensus::{CheckpointStore, Member, MemberInfo, Options, StartError, Transport, TransportError, Tuning};

@@ -3,7 +3,7 @@
 use crate::limits::ASK_MAX;
 use api::revision::Millis;
 use consensus::Member;
-use link::authority::{Authority, Holder};
+use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::message::{AskCertificate, CertificateAnswer};
 use link::session::{Receiver, Sender, Session};
@@ -36,7 +36,8 @@ async fn answer(
         _ if !known => CertificateAnswer::Deleted,
         None => CertificateAnswer::Current,
         Some(key) => {
-            let certificate = authority.sign(&Holder::Node { name: node.into() }, &key, Millis(rt::wall()))?;
+            let certificate =
+                authority.sign(&CertificateSubject::Node { name: node.into() }, &key, Millis(rt::wall()))?;
             tracing::info!(node, "the node's certificate is renewed");
             CertificateAnswer::Renewed { certificate }
         }

@@ -1,17 +1,17 @@
 //! Says in the log when a node has gone silent: only the change is an entry. It runs where the leader is, for there the
 //! sessions are; a new leader first gives nodes the time to find it.
-use crate::decide::MEMBER_ACTOR;
+use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{MAJORITY_GRACE, NODE_GRACE, NODE_POLL};
-use crate::nodes::feed::NODES;
 use crate::nodes::report::{by_link, unknown};
-use crate::nodes::table::Table;
-use crate::submit::{By, submit};
+use crate::nodes::sessions::Table;
+use crate::nodes::updates::NODES;
+use crate::submit::{Actor, submit};
 use api::revision::{Millis, Revision};
 use consensus::Member;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const LIVENESS: By<'static> = By { actor: MEMBER_ACTOR, agent: "node-liveness" };
+const LIVENESS: Actor<'static> = Actor { actor: MEMBER_ACTOR, agent: "node-liveness" };
 
 /// Runs for ever.
 pub(crate) async fn run(member: &Member, table: &Table) {

@@ -1,5 +1,5 @@
 //! What a pod names: the ConfigMaps, Secrets and claims that its node needs to run it. Pure.
-use api::key::Key;
+use api::object::key::Key;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

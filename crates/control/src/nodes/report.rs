@@ -2,9 +2,9 @@
 //! and Events. Pure. Whatever else a node asks for is refused (Kubernetes' NodeRestriction), and all is validated as over HTTP.
 use crate::nodes::validation;
 use api::command::{Change, Condition, Write};
-use api::key::Key;
+use api::object::key::Key;
 use api::object::{Object, Uid};
-use apiserver::node_restriction::{changed_node, new_node};
+use apiserver::admission::node_restriction::{changed_node, new_node};
 use serde_json::{Map, Value};
 use store::view::View;
 

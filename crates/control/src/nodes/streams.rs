@@ -1,11 +1,11 @@
 //! Streams to nodes: logs, exec, attach, port-forward (the adapter of the API server's port). To a node with a session here the
 //! stream goes over that session; else through the leader, where nodes have theirs.
 use crate::limits::ASK_MAX;
+use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
-use crate::words::AskMember;
 use api::status::Status;
-use apiserver::nodes::{PodStream, What};
-use apiserver::request::Duplex;
+use apiserver::http::request::Duplex;
+use apiserver::streams::nodes::{PodStream, What};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use link::error::LinkError;
@@ -15,7 +15,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-impl apiserver::nodes::Nodes for Nodes {
+impl apiserver::streams::nodes::Nodes for Nodes {
     fn open(&self, node: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>> {
         let (nodes, node) = (self.clone(), node.to_owned());
         async move {
@@ -72,7 +72,7 @@ impl Nodes {
         }
         let elsewhere = if self.member.leading().is_some() { None } else { self.leader_address() };
         let (Some(peers), Some(leader)) = (&self.peers, elsewhere) else { return Err(no_session(node)) };
-        peers.open(&leader, &AskMember::NodeStream { node: node.to_owned(), stream: head }).await.map_err(gone)
+        peers.open(&leader, &MemberRequest::NodeStream { node: node.to_owned(), stream: head }).await.map_err(gone)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Tokens of service accounts for a node's pods: only for a pod that runs there, in the name of its account, bound to the pod. Pure.
 use crate::nodes::report::Refused;
-use api::key::Key;
 use api::object::Uid;
+use api::object::key::Key;
 use api::revision::Millis;
 use apiserver::authentication::signer::Signer;
-use apiserver::token::{Issued, Reference, Wanted, issue};
+use apiserver::authentication::token_request::{Issued, Reference, TokenSpec, issue};
 use store::view::View;
 
 /// What a node asks for.
@@ -39,9 +39,13 @@ pub(crate) fn for_pod(
         name: asked.pod.to_owned(),
         uid: asked.uid.to_owned(),
     };
-    let wanted = Wanted {
+    let wanted = TokenSpec {
         namespace: asked.namespace.to_owned(),
-        account: pod.facet.field("spec.serviceAccountName").unwrap_or(api::service_account::DEFAULT).to_owned(),
+        account: pod
+            .facet
+            .field("spec.serviceAccountName")
+            .unwrap_or(api::kinds::core::service_account::DEFAULT)
+            .to_owned(),
         audiences: Some(asked.audience.to_owned()).filter(|audience| !audience.is_empty()).into_iter().collect(),
         seconds: i64::try_from(asked.seconds).unwrap_or(i64::MAX),
         bound: Some(bound),

@@ -3,12 +3,12 @@
 use crate::limits::REPORT_RETRIES;
 use crate::nodes::report::{self, Refused};
 use crate::nodes::tokens::{self, Asked};
-use crate::submit::{By, submit};
+use crate::submit::{Actor, submit};
 use api::command::{Outcome, Write};
-use api::key::Key;
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
+use apiserver::admission::node_restriction::addresses;
 use apiserver::authentication::signer::Signer;
-use apiserver::node_restriction::addresses;
 use bytes::Bytes;
 use consensus::Member;
 use link::error::LinkError;
@@ -127,7 +127,7 @@ impl Author {
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
             let agent = format!("rutter-node/{}", self.version);
             let actor = format!("system:node:{}", self.node);
-            match submit(&self.member, By { actor: &actor, agent: &agent }, view.revision(), vec![write]).await {
+            match submit(&self.member, Actor { actor: &actor, agent: &agent }, view.revision(), vec![write]).await {
                 Ok(Outcome::Done { last, .. }) => return Ok(last),
                 Ok(Outcome::Refused { .. }) => {}
                 Err(error) => return Err(format!("not written: {error:?}")),

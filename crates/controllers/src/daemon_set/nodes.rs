@@ -1,10 +1,10 @@
 //! Which nodes shall run a daemon, and which of its pods stand on each. What is to be done about that is decided elsewhere.
 use super::template::target;
-use crate::fields::{at, list, text};
-use crate::pods::Pod;
-use api::event::{Act, Event};
-use api::fit::{Taint, selects, taints, tolerated};
+use crate::framework::pods::Pod;
 use api::object::Object;
+use api::scheduling::{Taint, matches_node_selector, taints, tolerated};
+use api::unstructured::{at, list, text};
+use api::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use store::view::View;
@@ -56,7 +56,9 @@ pub(super) fn gather(view: &View, template: &Value, pods: &[Pod]) -> Nodes {
 fn fit(template: &Value, node: &Object) -> Fit {
     let spec = at(template, "/spec");
     let named = text(spec, "/nodeName");
-    if !(named.is_empty() || named == &*node.key.name) || !selects(spec, &node.key.name, &node.facet.labels) {
+    if !(named.is_empty() || named == &*node.key.name)
+        || !matches_node_selector(spec, &node.key.name, &node.facet.labels)
+    {
         return Fit { run: false, stay: false };
     }
     let taints = taints_of(node);
@@ -74,10 +76,10 @@ fn taints_of(node: &Object) -> Vec<Taint> {
 }
 
 /// Whether daemons may have to come or go after this event of a node.
-pub(super) fn concerns(event: &Event) -> bool {
+pub(super) fn concerns(event: &WatchEvent) -> bool {
     let (after, Some(before)) = (&event.object, &event.before) else { return true };
     let cordoned = |node: &Object| node.facet.field("spec.unschedulable").map(str::to_owned);
-    event.act == Act::Deleted
+    event.act == EventType::Deleted
         || before.facet.labels != after.facet.labels
         || cordoned(before) != cordoned(after)
         || taints_of(before) != taints_of(after)

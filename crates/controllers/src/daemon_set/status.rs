@@ -1,7 +1,7 @@
 //! What a DaemonSet says of itself: on how many nodes it shall be, is, and is well. kubectl waits for it. Conditions are others'.
 use super::nodes::Nodes;
-use super::rules::Rules;
-use crate::fields::{number, set, unset};
+use super::strategy::Rules;
+use api::unstructured::{number, set, unset};
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, Default)]

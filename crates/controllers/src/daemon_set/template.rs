@@ -1,8 +1,8 @@
 //! The pod of a node, as a DaemonSet makes it: what a daemon bears that other pods do not, and how it says to which node it goes.
 //! It makes no pod.
-use super::kind::HASH;
-use crate::fields::{annotation, at, flag, list, number, set, text};
-use crate::pods::Pod;
+use super::labels::HASH;
+use crate::framework::pods::Pod;
+use api::unstructured::{annotation, at, flag, list, number, set, text};
 use serde_json::{Value, json};
 
 /// The label that says which generation of the set's template a pod is of.
@@ -18,7 +18,7 @@ const BORNE: [(&str, &str); 6] = [
     ("node.kubernetes.io/disk-pressure", "NoSchedule"),
     ("node.kubernetes.io/memory-pressure", "NoSchedule"),
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
-    (api::fit::UNSCHEDULABLE, "NoSchedule"),
+    (api::scheduling::UNSCHEDULABLE, "NoSchedule"),
 ];
 /// The same of those that need no network of pods.
 const BORNE_ON_HOST: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
@@ -56,7 +56,7 @@ fn bear(template: &mut Value) {
 /// The template for the node `name`: its own required terms give way, for they were judged already.
 pub(super) fn bound_for(template: &Value, name: &str) -> Value {
     let mut template = template.clone();
-    let term = json!({"matchFields": [{"key": api::fit::NAME, "operator": "In", "values": [name]}]});
+    let term = json!({"matchFields": [{"key": api::scheduling::NAME, "operator": "In", "values": [name]}]});
     set(&mut template, &["spec", "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"], vec![term]);
     template
 }
@@ -69,7 +69,8 @@ pub(super) fn target(pod: &Pod) -> Option<String> {
     let value = pod.object.value();
     let required = at(&value, "/spec/affinity/nodeAffinity").get(REQUIRED)?;
     let fields = list(required, "/nodeSelectorTerms").iter().flat_map(|term| list(term, "/matchFields"));
-    let mut named = fields.filter(|field| text(field, "/key") == api::fit::NAME && text(field, "/operator") == "In");
+    let mut named =
+        fields.filter(|field| text(field, "/key") == api::scheduling::NAME && text(field, "/operator") == "In");
     match list(named.next()?, "/values") {
         [name] => name.as_str().map(str::to_owned),
         _ => None,

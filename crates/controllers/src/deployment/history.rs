@@ -1,7 +1,7 @@
 //! A Deployment's revisions: which ReplicaSet bears which template, and the annotations by which kubectl finds its way back.
-use crate::fields::{annotation, at, set, unset};
+use crate::framework::pods::letters;
 use crate::limits::REVISION_HISTORY_BYTES;
-use crate::pods::letters;
+use api::unstructured::{annotation, at, set, unset};
 use serde_json::{Value, json};
 
 pub(crate) const HASH_LABEL: &str = "pod-template-hash";

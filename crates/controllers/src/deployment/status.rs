@@ -1,9 +1,9 @@
 //! What a Deployment says of itself: counts, and the conditions Available and Progressing in Kubernetes' words.
 use super::rollout::Plan;
-use crate::conditions::{Wanted, find, put, touch};
-use crate::fields::{flag, number, set, text};
 use crate::limits::PROGRESS_SECONDS;
+use api::kinds::conditions::{StatusCondition, find, put, touch};
 use api::revision::Millis;
+use api::unstructured::{flag, number, set, text};
 use serde_json::Value;
 
 /// The sums over its ReplicaSets, as these report them.
@@ -55,7 +55,7 @@ pub(crate) fn put_status(
         if count > 0 {
             set(deployment, &["status", member], count);
         } else {
-            crate::fields::unset(deployment, &["status", member]);
+            api::unstructured::unset(deployment, &["status", member]);
         }
     }
     put_available(deployment, plan, counts, now);
@@ -65,14 +65,14 @@ pub(crate) fn put_status(
 fn put_available(deployment: &mut Value, plan: Plan, counts: Counts, now: Millis) {
     let enough = counts.available >= plan.least();
     let wanted = if enough {
-        Wanted {
+        StatusCondition {
             kind: "Available",
             status: "True",
             reason: "MinimumReplicasAvailable",
             message: "Deployment has minimum availability.",
         }
     } else {
-        Wanted {
+        StatusCondition {
             kind: "Available",
             status: "False",
             reason: "MinimumReplicasUnavailable",
@@ -103,7 +103,7 @@ fn put_progress(
     let reason = current.map(|condition| text(condition, "/reason").to_owned());
     let reason = reason.as_deref();
     let progress = |status: &'static str, reason: &'static str, message: String, deployment: &mut Value| {
-        put(deployment, Wanted { kind: "Progressing", status, reason, message: &message }, now, true);
+        put(deployment, StatusCondition { kind: "Progressing", status, reason, message: &message }, now, true);
     };
     if flag(deployment, "/spec/paused") {
         if reason != Some("ProgressDeadlineExceeded") {

@@ -1,8 +1,8 @@
 //! How many pods the controllers of some pods want together. It judges no pod.
-use crate::fields::{at, list, number, text};
-use crate::kinds::{Referred, find};
-use crate::pods::Pod;
+use crate::framework::owner_lookup::{OwnerLookup, find};
+use crate::framework::pods::Pod;
 use api::object::Object;
+use api::unstructured::{at, list, number, text};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use store::view::View;
@@ -24,7 +24,7 @@ pub(super) fn expected(view: &View, pods: &[Pod]) -> Result<i64, String> {
         }
         seen.push(controller.uid);
         let owner = controller_of(&pod.object.value());
-        let Referred::There(object) = find(view, &pod.object.key.namespace, &owner) else {
+        let OwnerLookup::There(object) = find(view, &pod.object.key.namespace, &owner) else {
             return Err(format!("found no controllers for pod {:?}", &*pod.object.key.name));
         };
         let object = deployment_of(view, object);
@@ -46,7 +46,7 @@ fn deployment_of<'a>(view: &'a View, object: &'a Object) -> &'a Object {
         return object;
     }
     match find(view, &object.key.namespace, &controller_of(&object.value())) {
-        Referred::There(deployment) => deployment,
+        OwnerLookup::There(deployment) => deployment,
         _ => object,
     }
 }

@@ -1,15 +1,15 @@
 //! What the failure of a pod means to its Job (`spec.podFailurePolicy`, KEP-3329): the first rule that matches says it. It reads a pod
 //! and counts nothing.
-use super::own::Own;
-use crate::fields::{at, list, text};
+use super::pods::JobPod;
 use api::object::Object;
+use api::unstructured::{at, list, text};
 use serde_json::Value;
 
 /// Why a Job fails of whose pods one matched such a rule.
 pub(super) const REASON: &str = "PodFailurePolicy";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum FailureAction {
     /// It counts towards the limits, as without a policy.
     Counts,
     /// It was nobody's fault and does not count.
@@ -21,33 +21,33 @@ pub(super) enum Meaning {
 }
 
 /// What it means to `job` that `pod` has failed.
-pub(super) fn meaning(job: &Value, pod: &Object) -> Meaning {
+pub(super) fn meaning(job: &Value, pod: &Object) -> FailureAction {
     let rules = list(job, "/spec/podFailurePolicy/rules");
     if rules.is_empty() {
-        return Meaning::Counts;
+        return FailureAction::Counts;
     }
     let value = pod.value();
     let called = format!("{}/{}", pod.key.namespace, pod.key.name);
     let meanings = rules.iter().enumerate().filter_map(|(index, rule)| {
         let why = matched(rule, &value, &called)?;
         match text(rule, "/action") {
-            "FailJob" => Some(Meaning::FailsJob(format!("{why} matching FailJob rule at index {index}"))),
-            "FailIndex" => Some(Meaning::FailsIndex),
-            "Ignore" => Some(Meaning::Ignored),
-            "Count" => Some(Meaning::Counts),
+            "FailJob" => Some(FailureAction::FailsJob(format!("{why} matching FailJob rule at index {index}"))),
+            "FailIndex" => Some(FailureAction::FailsIndex),
+            "Ignore" => Some(FailureAction::Ignored),
+            "Count" => Some(FailureAction::Counts),
             _ => None,
         }
     });
-    meanings.into_iter().next().unwrap_or(Meaning::Counts)
+    meanings.into_iter().next().unwrap_or(FailureAction::Counts)
 }
 
 /// Why the Job fails, if one of its pods has failed in such a way.
-pub(super) fn doom(job: &Value, pods: &[Own], only_failed: bool) -> Option<String> {
+pub(super) fn doom(job: &Value, pods: &[JobPod], only_failed: bool) -> Option<String> {
     if list(job, "/spec/podFailurePolicy/rules").is_empty() {
         return None;
     }
     pods.iter().filter(|own| own.failed(only_failed)).find_map(|own| match meaning(job, &own.pod.object) {
-        Meaning::FailsJob(why) => Some(why),
+        FailureAction::FailsJob(why) => Some(why),
         _ => None,
     })
 }

@@ -1,6 +1,6 @@
 //! What a Job asks for, and the selector and labels by which its pods are known. It reads; of pods it knows nothing.
-use crate::fields::{at, flag, number, set, text};
 use api::object::Object;
+use api::unstructured::{at, flag, number, set, text};
 use serde_json::{Value, json};
 
 /// Labels that Kubernetes gives to the pods of a Job: by its uid and by its name, each also as it was called before 1.27.

@@ -1,6 +1,6 @@
 //! Whether a Job has succeeded before all its indexes have (`spec.successPolicy`, KEP-3998). It looks at indexes, not at pods.
 use super::indexes;
-use crate::fields::{list, number};
+use api::unstructured::{list, number};
 use serde_json::Value;
 use std::collections::BTreeSet;
 

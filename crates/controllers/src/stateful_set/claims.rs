@@ -1,13 +1,13 @@
 //! The volume claims of a StatefulSet's pods: named after template, set and ordinal, made before the pod, and owned as the retention policy
 //! says. It never takes a claim away: that is for the garbage collector, by the owners.
 use super::identity::{KIND, RESOURCE as SETS};
-use crate::bodies::admit;
-use crate::fields::{at, list, set, text, unset};
-use crate::owners::controller_reference;
-use crate::writes::{create, replace};
+use crate::framework::objects::admit;
+use crate::framework::owner_references::controller_reference;
+use crate::framework::writes::{create, replace};
 use api::command::Write;
-use api::key::Key;
 use api::object::Object;
+use api::object::key::Key;
+use api::unstructured::{at, list, set, text, unset};
 use serde_json::{Value, json};
 use store::view::View;
 

@@ -1,6 +1,6 @@
 //! How many pods of an ordinal failed one after another. A pod's name is free only when the failed pod is gone, so the count stands in an
 //! annotation of the set until the next pod bears it.
-use crate::fields::{annotation, set, unset};
+use api::unstructured::{annotation, set, unset};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Who a StatefulSet's pod is: its name, ordinal, labels, host name and revision. It decides nothing about when one is made.
-use crate::fields::{set, text};
-use crate::owners::controller_reference;
-use crate::pods::from_template;
-use crate::revisions::Keeper;
+use crate::framework::controller_revisions::RevisionOwner;
+use crate::framework::owner_references::controller_reference;
+use crate::framework::pods::from_template;
 use api::object::Object;
+use api::unstructured::{set, text};
 use serde_json::Value;
 use store::view::View;
 
@@ -11,7 +11,8 @@ use store::view::View;
 pub(super) const RESOURCE: &str = "statefulsets.apps";
 pub(super) const KIND: &str = "StatefulSet";
 /// How its revisions are kept.
-pub(super) static KEEPER: Keeper = Keeper { kind: KIND, hash: "controller.kubernetes.io/hash", counts_used: false };
+pub(super) static KEEPER: RevisionOwner =
+    RevisionOwner { kind: KIND, hash: "controller.kubernetes.io/hash", counts_used: false };
 const NAME: &str = "statefulset.kubernetes.io/pod-name";
 const INDEX: &str = "apps.kubernetes.io/pod-index";
 pub(super) const REVISION: &str = "controller-revision-hash";

@@ -5,11 +5,11 @@ pub mod daemons;
 pub mod jobs;
 
 use api::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
-use api::decision::{Decision, Draft};
-use api::key::Key;
+use api::decision::{Decision, ProposedCommand};
 use api::object::Object;
+use api::object::key::Key;
 use api::revision::{Millis, Revision};
-use controllers::controller::Controller;
+use controllers::framework::controller::Controller;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use store::apply::apply;
@@ -26,7 +26,7 @@ pub struct Cluster {
     queue: BTreeSet<(usize, Key)>,
     timers: BTreeMap<(usize, Key), Millis>,
     /// Every decision that wrote something: (controller, key, view, time, drafts).
-    made: Vec<(usize, Key, View, Millis, Vec<Draft>)>,
+    made: Vec<(usize, Key, View, Millis, Vec<ProposedCommand>)>,
     /// The kubelet makes pods ready; otherwise they only start.
     pub pods_become_ready: bool,
     /// The kubelet of these nodes is silent.

@@ -63,7 +63,7 @@ async fn one_ended(attempts: &mut Vec<Attempt<'_>>) -> (usize, Result<Session, L
 mod tests {
     use super::*;
     use link::peer::Peer;
-    use link::sessions::Knock;
+    use link::sessions::IncomingSession;
     use std::time::Duration;
 
     /// Of these members one answers; the others stay silent for ever.
@@ -81,7 +81,7 @@ mod tests {
             })
         }
 
-        fn accept(&self) -> Doing<'_, Option<Knock>> {
+        fn accept(&self) -> Doing<'_, Option<IncomingSession>> {
             Box::pin(async { None })
         }
     }

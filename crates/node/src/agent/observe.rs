@@ -1,12 +1,12 @@
 //! What the runtime shows of a pod, as the plan's second argument. Pure.
-use crate::pod::seen::{Attempt, Exit, Sandbox, Seen, State};
+use crate::pod::observed::{ContainerRun, Exit, Observed, Sandbox, State};
 use crate::runtime::{ContainerView, SandboxView, User};
-use api::planted::{Bug, planted};
+use api::injected_bugs::{Bug, injected};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Brings `seen` up to what the runtime shows; `host_ip` stands in for pods without an address of their own.
-pub(crate) fn fold(seen: &mut Seen, views: &[SandboxView], host_ip: Option<&str>) {
+pub(crate) fn fold(seen: &mut Observed, views: &[SandboxView], host_ip: Option<&str>) {
     seen.sandbox = views.iter().max_by_key(|view| view.attempt).map(|view| Sandbox {
         id: view.id.clone(),
         attempt: view.attempt,
@@ -20,15 +20,15 @@ pub(crate) fn fold(seen: &mut Seen, views: &[SandboxView], host_ip: Option<&str>
     let newest = seen.sandbox.as_ref().map(|sandbox| sandbox.id.as_str());
     let empty = views.iter().filter(|view| view.containers.is_empty() && Some(view.id.as_str()) != newest);
     seen.empty_sandboxes = empty.map(|view| view.id.clone()).collect();
-    let mut containers: BTreeMap<String, Vec<Attempt>> = BTreeMap::new();
+    let mut containers: BTreeMap<String, Vec<ContainerRun>> = BTreeMap::new();
     for view in views {
         for container in &view.containers {
             containers.entry(container.name.clone()).or_default().push(attempt(&view.id, container));
         }
     }
     containers.values_mut().for_each(|attempts| attempts.sort_by_key(|attempt| attempt.attempt));
-    if planted(Bug::ForgetsTheDead) {
-        let ran = |name: &str| seen.containers.get(name).and_then(|all| all.last()).is_some_and(Attempt::runs);
+    if injected(Bug::ForgetsTheDead) {
+        let ran = |name: &str| seen.containers.get(name).and_then(|all| all.last()).is_some_and(ContainerRun::runs);
         containers.retain(|name, all| !(ran(name) && all.last().is_some_and(|last| !last.runs())));
         let kept = std::mem::take(&mut seen.containers);
         kept.into_iter().for_each(|(name, all)| _ = containers.entry(name).or_insert(all));
@@ -41,7 +41,7 @@ pub(crate) fn fold(seen: &mut Seen, views: &[SandboxView], host_ip: Option<&str>
 
 /// Takes over from the pod's status which running containers had started and were ready: an agent that begins has asked no probe
 /// yet, and they stay so until one fails (kubelet, with `ChangeContainerStatusOnKubeletRestart` off).
-pub(crate) fn recall(seen: &mut Seen, status: &Value) {
+pub(crate) fn recall(seen: &mut Observed, status: &Value) {
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| status[list].as_array());
     for container in lists.into_iter().flatten().flatten() {
         let name = container["name"].as_str().unwrap_or_default();
@@ -57,7 +57,7 @@ pub(crate) fn recall(seen: &mut Seen, status: &Value) {
     }
 }
 
-fn attempt(sandbox: &str, view: &ContainerView) -> Attempt {
+fn attempt(sandbox: &str, view: &ContainerView) -> ContainerRun {
     let state = match (view.started, &view.end) {
         (started, Some(end)) => State::Exited(Exit {
             code: end.code,
@@ -70,7 +70,7 @@ fn attempt(sandbox: &str, view: &ContainerView) -> Attempt {
         (Some(since), None) => State::Running { since },
         (None, None) => State::Created,
     };
-    Attempt {
+    ContainerRun {
         id: view.id.clone(),
         sandbox: sandbox.into(),
         attempt: view.attempt,
@@ -105,7 +105,7 @@ mod tests {
             ..ContainerView::default()
         };
         let containers = ["a", "b", "c"].map(running).into();
-        let mut seen = Seen::default();
+        let mut seen = Observed::default();
         fold(&mut seen, &[SandboxView { containers, ..SandboxView::default() }], None);
         let said = |name: &str, id: &str, ready: bool| json!({"name": name, "containerID": id, "started": true, "ready": ready});
         let said = [said("a", "rutter://a1", true), said("b", "rutter://b1", false), said("c", "rutter://c0", true)];
@@ -138,7 +138,7 @@ mod tests {
             view("s1", 1, true, vec![container("b", 1, Some(5), None)]),
             view("s0", 0, false, vec![container("a", 0, Some(1), Some(3))]),
         ];
-        let mut seen = Seen::default();
+        let mut seen = Observed::default();
         seen.stopping.insert("a".into(), 4);
         fold(&mut seen, &views, Some("192.0.2.1"));
         assert_eq!(

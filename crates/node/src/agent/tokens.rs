@@ -2,8 +2,8 @@
 //! answers and the time in, what to ask out. They are kept in memory and in the pod's volumes only.
 use crate::limits::{REPORT_AGAIN_AFTER, TOKEN_AGE_MAX, TOKEN_ASK_AGAIN};
 use crate::pod::env::TokenKey;
-use crate::pod::file::tokens;
 use crate::pod::spec::Pod;
+use crate::pod::volume_files::tokens;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! What the agent keeps up to date on its machine besides pods: the rules of services, the routes to other nodes, the names. Each is
 //! written as a whole, one write at a time, and again after a growing pause if it fails. Pure.
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX, ROUTES_EVERY};
-use crate::pod::restart::doubling;
+use crate::pod::backoff::doubling;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {

@@ -5,7 +5,7 @@ use super::{Known, Names};
 use crate::limits::{DNS_ADDRESS_EVERY, DNS_ADDRESS_LOOKS, DNS_START_WAIT_FIRST, DNS_START_WAIT_MAX, SHIM_WAIT};
 use crate::network::Doing;
 use crate::nft;
-use crate::pod::restart::doubling;
+use crate::pod::backoff::doubling;
 use crate::shim::protocol;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};

@@ -96,14 +96,14 @@ mod tests {
     use super::*;
     use api::revision::Millis;
     use http_body_util::BodyExt as _;
-    use link::authority::{Authority, Holder};
+    use link::authority::{Authority, CertificateSubject};
     use rustls::pki_types::PrivateKeyDer;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
 
     /// A registry `registry.test` with a certificate of a company's own authority, and where it listens.
     async fn registry(authority: &Authority) -> std::net::SocketAddr {
-        let holder = Holder::ApiServer { names: vec!["registry.test".into()] };
+        let holder = CertificateSubject::ApiServer { names: vec!["registry.test".into()] };
         let own = authority.issue(&holder, Millis(rt::wall())).expect("a certificate");
         let certificate = CertificateDer::from_pem_slice(own.certificate_pem.as_bytes()).expect("a certificate");
         let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).expect("a key");
@@ -152,7 +152,9 @@ mod tests {
     async fn a_company_registry_is_reached_through_its_proxy_and_trusted_by_its_authority() {
         let authority = Authority::found("company", Millis(rt::wall())).expect("founds");
         let proxy = proxy(registry(&authority).await).await;
-        let own = authority.issue(&Holder::ApiServer { names: vec![] }, Millis(rt::wall())).expect("a certificate");
+        let own = authority
+            .issue(&CertificateSubject::ApiServer { names: vec![] }, Millis(rt::wall()))
+            .expect("a certificate");
         let dir = tempfile::tempdir().expect("a directory");
         let bundle = dir.path().join("ca.crt");
         std::fs::write(&bundle, own.authority_pem).expect("writes");

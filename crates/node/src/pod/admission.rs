@@ -1,7 +1,7 @@
 //! Admits pods to this node: resources, node affinity, host ports, `NoExecute` taints (kubelet: `lifecycle/predicate.go`). Pure.
 //! Pods bound by `spec.nodeName` or by another scheduler were checked by nobody before.
 use api::facet;
-use api::fit::{self, HostPort, host_ports};
+use api::scheduling::{self, HostPort, host_ports};
 use serde_json::Value;
 
 /// Why a pod may not run on this node, as its status says it.
@@ -38,7 +38,7 @@ pub fn check(pod: &Value, node: &Value, others: &[&Usage]) -> Result<(), Rejecti
     })?;
     let labels = facet::labels(&node["metadata"]["labels"]);
     let name = node["metadata"]["name"].as_str().unwrap_or_default();
-    if !fit::selects(&pod["spec"], name, &labels) {
+    if !scheduling::matches_node_selector(&pod["spec"], name, &labels) {
         return Err(predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
     }
     let taken = |port: &HostPort| others.iter().flat_map(|other| &other.ports).any(|other| other.clashes(port));
@@ -46,8 +46,8 @@ pub fn check(pod: &Value, node: &Value, others: &[&Usage]) -> Result<(), Rejecti
         return Err(predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports"));
     }
     let tolerations = pod["spec"]["tolerations"].as_array().map_or(&[][..], Vec::as_slice);
-    let evicts = |taint: &fit::Taint| taint.effect == "NoExecute" && !fit::tolerated(tolerations, taint);
-    if fit::taints(node).iter().any(evicts) {
+    let evicts = |taint: &scheduling::Taint| taint.effect == "NoExecute" && !scheduling::tolerated(tolerations, taint);
+    if scheduling::taints(node).iter().any(evicts) {
         return Err(predicate("TaintToleration", "node(s) had taints that the pod didn't tolerate"));
     }
     Ok(())

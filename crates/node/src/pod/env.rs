@@ -1,5 +1,5 @@
 //! The environment of a container: `env`, `envFrom`, references, `$(VAR)`, and the variables that name services. Pure.
-use super::quantity::{memory_bytes, millicores, thousandths};
+use super::resources::{memory_bytes, millicores, thousandths};
 use super::spec::{Amount, Container, EnvVar, Pod, ResourceFieldRef, ValueFrom};
 use base64::Engine as _;
 use serde_json::Value;

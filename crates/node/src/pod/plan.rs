@@ -1,11 +1,11 @@
 //! What is to be done for one pod now: desired and observed in, actions out. Pure: it neither does nor remembers anything.
+use super::backoff;
+use super::observed::{ContainerRun, Image, Observed, State};
 use super::probe::{self, Kind};
-use super::quantity::{Limits, limits};
-use super::restart;
-use super::seen::{Attempt, Image, Seen, State};
+use super::resources::{Limits, limits};
 use super::spec::{Container, Pod};
 use crate::limits::STOP_GRACE_MIN;
-use api::planted::{Bug, planted};
+use api::injected_bugs::{Bug, injected};
 use api::revision::Millis;
 
 /// One thing to be done. Each is named in `Seen::busy` or `Seen::stopping` while it is under way, so it is never begun twice.
@@ -96,7 +96,7 @@ pub enum Course {
 
 /// The pod's course at `now`.
 #[must_use]
-pub fn course(pod: &Pod, seen: &Seen, now: u64) -> Course {
+pub fn course(pod: &Pod, seen: &Observed, now: u64) -> Course {
     if pod.metadata.deletion_timestamp.is_some() {
         return Course::Ending;
     }
@@ -117,10 +117,10 @@ pub fn course(pod: &Pod, seen: &Seen, now: u64) -> Course {
 }
 
 /// Whether the pod has failed, and when its last container ended, if all have ended for good.
-fn done(pod: &Pod, seen: &Seen) -> Option<(bool, u64)> {
+fn done(pod: &Pod, seen: &Observed) -> Option<(bool, u64)> {
     let last = |container: &Container| {
-        let exit = seen.newest(&container.name).and_then(Attempt::exit);
-        exit.filter(|exit| !restart::again(pod, container, exit)).cloned()
+        let exit = seen.newest(&container.name).and_then(ContainerRun::exit);
+        exit.filter(|exit| !backoff::again(pod, container, exit)).cloned()
     };
     let begun = pod.spec.containers.iter().any(|container| seen.newest(&container.name).is_some());
     let inits = pod.spec.init_containers.iter().filter(|container| !container.sidecar());
@@ -150,7 +150,7 @@ fn deadline(pod: &Pod) -> Option<u64> {
 
 /// What to do now, and when to look again.
 #[must_use]
-pub fn plan(pod: &Pod, seen: &Seen, now: u64) -> Plan {
+pub fn plan(pod: &Pod, seen: &Observed, now: u64) -> Plan {
     let mut plan = Plan::default();
     if seen.busy.contains("remove") {
         return plan;
@@ -184,7 +184,7 @@ pub fn plan(pod: &Pod, seen: &Seen, now: u64) -> Plan {
 
 /// Stops what runs; true once nothing runs and the sandbox is down. One grace period covers the whole pod: sidecars are stopped
 /// after all other containers have ended, the last one first, or when the grace period is over.
-fn end(pod: &Pod, seen: &Seen, now: u64, why: &str, plan: &mut Plan) -> bool {
+fn end(pod: &Pod, seen: &Observed, now: u64, why: &str, plan: &mut Plan) -> bool {
     let grace = if seen.evicted.is_some() { 0 } else { pod.grace_seconds().saturating_mul(1_000) };
     let kill_at = seen.ending.unwrap_or(now).saturating_add(grace);
     let rank = |name: &str| {
@@ -225,7 +225,7 @@ struct Stopping<'a> {
 }
 
 /// Stops a container: first its preStop hook, then the signal. Does nothing if it was asked already with no more grace than now.
-fn stop(pod: &Pod, seen: &Seen, (name, attempt): (&str, &Attempt), by: &Stopping, now: u64, plan: &mut Plan) {
+fn stop(pod: &Pod, seen: &Observed, (name, attempt): (&str, &ContainerRun), by: &Stopping, now: u64, plan: &mut Plan) {
     let (container, id) = (name.to_owned(), attempt.id.clone());
     let hooked = seen.pre_stops.get(&id);
     let kill_at = hooked.map_or(by.kill_at, |planned| by.kill_at.min(*planned));
@@ -248,7 +248,7 @@ fn stop(pod: &Pod, seen: &Seen, (name, attempt): (&str, &Attempt), by: &Stopping
 }
 
 /// Asks the probes of a running container that are due. One that is being stopped is asked for its readiness only.
-fn ask(seen: &Seen, container: &Container, attempt: &Attempt, stopping: bool, now: u64, plan: &mut Plan) {
+fn ask(seen: &Observed, container: &Container, attempt: &ContainerRun, stopping: bool, now: u64, plan: &mut Plan) {
     let State::Running { since } = attempt.state else { return };
     let probes = seen.probes.get(&container.name).filter(|probes| probes.id == attempt.id);
     let (due, wake) = probe::schedule(container, probes, since, now);
@@ -260,7 +260,7 @@ fn ask(seen: &Seen, container: &Container, attempt: &Attempt, stopping: bool, no
     }
 }
 
-fn run(pod: &Pod, seen: &Seen, now: u64, plan: &mut Plan) {
+fn run(pod: &Pod, seen: &Observed, now: u64, plan: &mut Plan) {
     if !seen.volumes_ready {
         let images = pod.spec.volumes.iter().filter(|volume| volume.image.is_some());
         let missing = images.filter(|volume| !image(seen, &format!("volume/{}", volume.name), now, plan));
@@ -270,7 +270,7 @@ fn run(pod: &Pod, seen: &Seen, now: u64, plan: &mut Plan) {
         return;
     }
     let Some(sandbox) = seen.sandbox.as_ref().filter(|sandbox| sandbox.ready) else {
-        let due = seen.sandbox.as_ref().map_or(0, |lost| restart::sandbox_due(lost, now));
+        let due = seen.sandbox.as_ref().map_or(0, |lost| backoff::sandbox_due(lost, now));
         if now < due {
             plan.wake(due);
         } else if due_now("sandbox", seen, now, plan) {
@@ -291,14 +291,15 @@ fn run(pod: &Pod, seen: &Seen, now: u64, plan: &mut Plan) {
 }
 
 /// Runs init containers in their order; true once all have done their part.
-fn inits(pod: &Pod, seen: &Seen, sandbox: &str, now: u64, plan: &mut Plan) -> bool {
+fn inits(pod: &Pod, seen: &Observed, sandbox: &str, now: u64, plan: &mut Plan) -> bool {
     let begun =
         pod.spec.containers.iter().any(|c| seen.newest(&c.name).is_some_and(|attempt| attempt.sandbox == sandbox));
     for container in &pod.spec.init_containers {
         let newest = seen.newest(&container.name);
         if container.sidecar() {
             keep(pod, seen, container, sandbox, now, plan);
-            let up = newest.is_some_and(Attempt::runs) && probe::started(container, seen.probes.get(&container.name));
+            let up =
+                newest.is_some_and(ContainerRun::runs) && probe::started(container, seen.probes.get(&container.name));
             if !up && !begun {
                 return false;
             }
@@ -315,7 +316,7 @@ fn inits(pod: &Pod, seen: &Seen, sandbox: &str, now: u64, plan: &mut Plan) -> bo
 }
 
 /// Keeps one container going as its policy asks.
-fn keep(pod: &Pod, seen: &Seen, container: &Container, sandbox: &str, now: u64, plan: &mut Plan) {
+fn keep(pod: &Pod, seen: &Observed, container: &Container, sandbox: &str, now: u64, plan: &mut Plan) {
     let Some(newest) = seen.newest(&container.name) else {
         return start(seen, container, 0, 0, now, plan);
     };
@@ -340,11 +341,11 @@ fn keep(pod: &Pod, seen: &Seen, container: &Container, sandbox: &str, now: u64, 
         }
         State::Exited(exit) => {
             let moved = newest.sandbox != sandbox;
-            let again = restart::again(pod, container, exit);
-            let due = if moved && again { exit.finished } else { restart::due(newest, exit) };
+            let again = backoff::again(pod, container, exit);
+            let due = if moved && again { exit.finished } else { backoff::due(newest, exit) };
             let again = again || (moved && init_of(pod, container));
             if again && due <= now {
-                start(seen, container, newest.attempt + 1, restart::level_after(newest, exit), now, plan);
+                start(seen, container, newest.attempt + 1, backoff::level_after(newest, exit), now, plan);
             } else if again {
                 plan.wake(due);
             }
@@ -353,7 +354,7 @@ fn keep(pod: &Pod, seen: &Seen, container: &Container, sandbox: &str, now: u64, 
 }
 
 /// Gives a running container the CPU and memory that its spec says now. It is restarted where its resize policy asks for that.
-fn resize(pod: &Pod, seen: &Seen, container: &Container, attempt: &Attempt, now: u64, plan: &mut Plan) {
+fn resize(pod: &Pod, seen: &Observed, container: &Container, attempt: &ContainerRun, now: u64, plan: &mut Plan) {
     let wanted = limits(&container.resources);
     let Some(held) = attempt.limits.filter(|held| *held != wanted) else { return };
     let memory = held.memory_bytes != wanted.memory_bytes;
@@ -377,13 +378,13 @@ fn init_of(pod: &Pod, container: &Container) -> bool {
     pod.spec.init_containers.iter().any(|init| init.name == container.name)
 }
 
-fn start(seen: &Seen, container: &Container, attempt: u32, level: u32, now: u64, plan: &mut Plan) {
+fn start(seen: &Observed, container: &Container, attempt: u32, level: u32, now: u64, plan: &mut Plan) {
     let name = &container.name;
-    if seen.busy.contains(&format!("start/{name}")) && !planted(Bug::StartsTwice) {
+    if seen.busy.contains(&format!("start/{name}")) && !injected(Bug::StartsTwice) {
         return;
     }
     if let Some(failure) = seen.failure(&format!("container/{name}")) {
-        let due = restart::make_due(failure);
+        let due = backoff::make_due(failure);
         if now < due {
             return plan.wake(due);
         }
@@ -394,14 +395,14 @@ fn start(seen: &Seen, container: &Container, attempt: u32, level: u32, now: u64,
 }
 
 /// True if the image of a container or volume is here; if not, it is pulled when its time has come.
-fn image(seen: &Seen, name: &str, now: u64, plan: &mut Plan) -> bool {
+fn image(seen: &Observed, name: &str, now: u64, plan: &mut Plan) -> bool {
     if seen.busy.contains(&format!("image/{name}")) {
         return false;
     }
     match seen.images.get(name) {
         Some(Image::Here { .. }) => return true,
-        Some(Image::Failed(failure)) if now < restart::pull_due(failure) => {
-            plan.wake(restart::pull_due(failure));
+        Some(Image::Failed(failure)) if now < backoff::pull_due(failure) => {
+            plan.wake(backoff::pull_due(failure));
             // The reason turns from "failed" to "waiting" after a moment: a status of its own.
             let turn = failure.at + crate::limits::ERROR_SHOWN;
             if now < turn {
@@ -414,11 +415,11 @@ fn image(seen: &Seen, name: &str, now: u64, plan: &mut Plan) -> bool {
 }
 
 /// True if `what` is to be done now: it is not under way, and if it failed it has waited.
-fn due_now(what: &str, seen: &Seen, now: u64, plan: &mut Plan) -> bool {
+fn due_now(what: &str, seen: &Observed, now: u64, plan: &mut Plan) -> bool {
     if seen.busy.contains(what) {
         return false;
     }
-    match seen.failure(what).map(restart::make_due) {
+    match seen.failure(what).map(backoff::make_due) {
         Some(due) if now < due => {
             plan.wake(due);
             false
@@ -428,7 +429,7 @@ fn due_now(what: &str, seen: &Seen, now: u64, plan: &mut Plan) -> bool {
 }
 
 /// Older ended attempts than are kept for their logs go away.
-fn discard_old(attempts: &[Attempt], seen: &Seen, now: u64, plan: &mut Plan) {
+fn discard_old(attempts: &[ContainerRun], seen: &Observed, now: u64, plan: &mut Plan) {
     let old = attempts.len().saturating_sub(crate::limits::ATTEMPTS_KEPT);
     for attempt in attempts.iter().take(old) {
         if attempt.exit().is_some() && due_now(&format!("discard/{}", attempt.id), seen, now, plan) {

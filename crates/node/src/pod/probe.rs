@@ -1,5 +1,5 @@
 //! Probes, purely: when one is due and what its result means. Who asks the container is `probing`.
-use super::seen::{Probes, Track};
+use super::observed::{ProbeState, Probes};
 use super::spec::{Container, Probe};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +29,7 @@ impl Kind {
     }
 
     #[must_use]
-    pub fn track(self, probes: &Probes) -> &Track {
+    pub fn track(self, probes: &Probes) -> &ProbeState {
         match self {
             Self::Startup => &probes.startup,
             Self::Readiness => &probes.readiness,
@@ -37,7 +37,7 @@ impl Kind {
         }
     }
 
-    pub fn track_mut(self, probes: &mut Probes) -> &mut Track {
+    pub fn track_mut(self, probes: &mut Probes) -> &mut ProbeState {
         match self {
             Self::Startup => &mut probes.startup,
             Self::Readiness => &mut probes.readiness,
@@ -48,7 +48,7 @@ impl Kind {
 
 /// When `probe` is next to be asked, of a container that runs since `since`.
 #[must_use]
-pub fn due(probe: &Probe, track: &Track, since: u64) -> u64 {
+pub fn due(probe: &Probe, track: &ProbeState, since: u64) -> u64 {
     let period = probe.period_seconds.unwrap_or(10).max(1) * 1_000;
     match track.last {
         Some(last) => last.saturating_add(period),
@@ -63,7 +63,7 @@ pub fn patience(probe: &Probe) -> u64 {
 }
 
 /// Folds one result into the track.
-pub fn record(probe: &Probe, track: &mut Track, passed: bool, message: &str, now: u64) {
+pub fn record(probe: &Probe, track: &mut ProbeState, passed: bool, message: &str, now: u64) {
     track.last = Some(now);
     message.clone_into(&mut track.message);
     if passed {
@@ -151,7 +151,7 @@ mod tests {
             (&[false, false, true], Some(true)),
         ];
         for (results, verdict) in table {
-            let mut track = Track::default();
+            let mut track = ProbeState::default();
             results.iter().for_each(|passed| record(probe, &mut track, *passed, "m", 5));
             assert_eq!(track.verdict, verdict, "{results:?}");
         }

@@ -1,10 +1,10 @@
 //! What is to be said of a pod: Kubernetes' `PodStatus`, from desired, observed, what was said before, and the time. Pure.
 use super::admission::Rejection;
+use super::backoff;
+use super::observed::{ContainerRun, Exit, Image, Observed, State};
 use super::plan::{Course, course, settled};
 use super::probe;
-use super::quantity::{self, limits};
-use super::restart;
-use super::seen::{Attempt, Exit, Image, Seen, State};
+use super::resources::{self, limits};
 use super::spec::{Container, Pod};
 use crate::limits::ERROR_SHOWN;
 use api::revision::Millis;
@@ -20,7 +20,7 @@ pub struct Host {
 
 /// The pod's status at `now`; stamps of conditions that did not change are those of `pod.status` or `before`.
 #[must_use]
-pub fn make(pod: &Pod, seen: &Seen, before: Option<&Value>, host: &Host, now: u64) -> Value {
+pub fn make(pod: &Pod, seen: &Observed, before: Option<&Value>, host: &Host, now: u64) -> Value {
     let before = before.unwrap_or(&pod.status);
     let course = course(pod, seen, now);
     let phase = phase(pod, seen, course);
@@ -77,7 +77,7 @@ pub fn make(pod: &Pod, seen: &Seen, before: Option<&Value>, host: &Host, now: u6
     addresses(pod, seen, host, &mut status);
     let start = before.get("startTime").cloned().unwrap_or_else(|| Millis(now).rfc3339().into());
     status.insert("startTime".into(), start);
-    status.insert("qosClass".into(), quantity::qos(pod).name().into());
+    status.insert("qosClass".into(), resources::qos(pod).name().into());
     if !inits.is_empty() {
         status.insert("initContainerStatuses".into(), inits.into());
     }
@@ -95,12 +95,12 @@ pub fn make(pod: &Pod, seen: &Seen, before: Option<&Value>, host: &Host, now: u6
 
 /// Whether the pod has ended and nothing is left of it here: only the log still knows how, and its status stays.
 #[must_use]
-pub fn only_in_log(pod: &Pod, seen: &Seen) -> bool {
+pub fn only_in_log(pod: &Pod, seen: &Observed) -> bool {
     settled(pod).is_some() && seen.sandbox.is_none() && seen.containers.is_empty()
 }
 
 /// Why this node ended the pod, if it did: reason and message.
-fn ended_by_node(seen: &Seen, before: &Value, course: Course, phase: &str) -> Option<(&'static str, String)> {
+fn ended_by_node(seen: &Observed, before: &Value, course: Course, phase: &str) -> Option<(&'static str, String)> {
     let kept = |member: &str| before.get(member).and_then(Value::as_str).unwrap_or_default();
     let evicted = seen.evicted.clone().or_else(|| (kept("reason") == "Evicted").then(|| kept("message").to_owned()));
     let late = phase == "Failed" && (course == Course::Late || kept("reason") == "DeadlineExceeded");
@@ -118,12 +118,12 @@ pub fn unreadable(why: &str, host: &Host, now: u64) -> Value {
 #[must_use]
 pub fn rejected(pod: &Pod, why: &Rejection, before: Option<&Value>, now: u64) -> Value {
     let start = before.and_then(|before| before.get("startTime")).cloned();
-    json!({"phase": "Failed", "reason": why.reason, "message": why.message, "qosClass": quantity::qos(pod).name(),
+    json!({"phase": "Failed", "reason": why.reason, "message": why.message, "qosClass": resources::qos(pod).name(),
         "startTime": start.unwrap_or_else(|| Millis(now).rfc3339().into())})
 }
 
 /// Final only once nothing of the pod runs any more, sidecars included: then its resources are free and it may be replaced.
-fn phase(pod: &Pod, seen: &Seen, course: Course) -> &'static str {
+fn phase(pod: &Pod, seen: &Observed, course: Course) -> &'static str {
     if let Some(failed) = settled(pod) {
         return if failed { "Failed" } else { "Succeeded" };
     }
@@ -135,7 +135,7 @@ fn phase(pod: &Pod, seen: &Seen, course: Course) -> &'static str {
         Course::Ending => {
             // A pod that is deleted and whose containers have all ended is final, so that its owner may replace it.
             let exits: Vec<_> =
-                pod.spec.containers.iter().map(|c| seen.newest(&c.name).and_then(Attempt::exit)).collect();
+                pod.spec.containers.iter().map(|c| seen.newest(&c.name).and_then(ContainerRun::exit)).collect();
             if exits.iter().all(Option::is_some) {
                 return if exits.iter().flatten().any(|exit| exit.code != 0) { "Failed" } else { "Succeeded" };
             }
@@ -146,7 +146,7 @@ fn phase(pod: &Pod, seen: &Seen, course: Course) -> &'static str {
     if pod.spec.containers.iter().all(started) { "Running" } else { "Pending" }
 }
 
-fn addresses(pod: &Pod, seen: &Seen, host: &Host, status: &mut Map<String, Value>) {
+fn addresses(pod: &Pod, seen: &Observed, host: &Host, status: &mut Map<String, Value>) {
     let ips: Vec<&String> = match &seen.sandbox {
         Some(_) if pod.spec.host_network => vec![&host.ip],
         Some(sandbox) if sandbox.ready => sandbox.ips.iter().collect(),
@@ -178,10 +178,10 @@ fn condition(kind: &str, value: bool, why: Option<(&str, String)>, before: &Valu
 }
 
 /// How a change of the pod's resources stands; nothing once it is done.
-fn resizing(pod: &Pod, seen: &Seen, before: &Value, now: u64) -> Vec<Value> {
+fn resizing(pod: &Pod, seen: &Observed, before: &Value, now: u64) -> Vec<Value> {
     let progress = seen.running().find_map(|(name, attempt)| {
         let container = pod.spec.containers.iter().chain(&pod.spec.init_containers).find(|one| one.name == *name)?;
-        let differs = attempt.limits.is_some_and(|held| held != super::quantity::limits(&container.resources));
+        let differs = attempt.limits.is_some_and(|held| held != super::resources::limits(&container.resources));
         let what = format!("resize/{}", attempt.id);
         let failure = seen.failure(&what).map(|failure| ("Error", failure.message.clone()));
         failure.or_else(|| (differs || seen.busy.contains(&what)).then(|| ("", String::new())))
@@ -208,7 +208,7 @@ fn gates_open(pod: &Pod) -> bool {
 
 fn container_status(
     pod: &Pod,
-    seen: &Seen,
+    seen: &Observed,
     container: &Container,
     init: bool,
     course: Course,
@@ -218,15 +218,15 @@ fn container_status(
     let attempts = seen.containers.get(&container.name).map(Vec::as_slice).unwrap_or_default();
     let newest = attempts.last();
     let probes = newest.and_then(|newest| seen.probes.get(&container.name).filter(|probes| probes.id == newest.id));
-    let runs = newest.is_some_and(Attempt::runs);
+    let runs = newest.is_some_and(ContainerRun::runs);
     let started = runs && probe::started(container, probes);
-    let done = newest.and_then(Attempt::exit).is_some_and(|exit| exit.code == 0);
+    let done = newest.and_then(ContainerRun::exit).is_some_and(|exit| exit.code == 0);
     // Ephemeral containers serve nobody: kubelets never call them ready.
     let serves = !pod.spec.ephemeral_containers.iter().any(|one| one.name == container.name);
     let ready = if init && !container.sidecar() { done } else { serves && runs && probe::ready(container, probes) };
     // An ended container that is to run again is shown waiting, with its end as the state before.
-    let exit = newest.and_then(Attempt::exit);
-    let again = course == Course::Run && exit.is_some_and(|exit| restart::again(pod, container, exit));
+    let exit = newest.and_then(ContainerRun::exit);
+    let again = course == Course::Run && exit.is_some_and(|exit| backoff::again(pod, container, exit));
     let waiting = || waiting(pod, seen, container, now);
     let previous = attempts
         .len()
@@ -260,7 +260,7 @@ fn container_status(
 }
 
 /// What the container is, or was last, run with.
-fn add_setup(container: &Container, newest: Option<&Attempt>, host: &Host, status: &mut Value) {
+fn add_setup(container: &Container, newest: Option<&ContainerRun>, host: &Host, status: &mut Value) {
     let mounts = container.volume_mounts.iter().map(|mount| {
         let mut shown = json!({"name": mount.name, "mountPath": mount.mount_path});
         if mount.read_only {
@@ -292,11 +292,11 @@ fn add_setup(container: &Container, newest: Option<&Attempt>, host: &Host, statu
     }
 }
 
-fn id(attempt: &Attempt, host: &Host) -> String {
+fn id(attempt: &ContainerRun, host: &Host) -> String {
     format!("{}://{}", host.runtime, attempt.id)
 }
 
-fn terminated(exit: &Exit, attempt: &Attempt, host: &Host) -> Value {
+fn terminated(exit: &Exit, attempt: &ContainerRun, host: &Host) -> Value {
     let mut terminated = json!({"exitCode": exit.code, "reason": exit.reason, "containerID": id(attempt, host),
         "startedAt": Millis(exit.started).rfc3339(), "finishedAt": Millis(exit.finished).rfc3339()});
     if exit.signal != 0 {
@@ -308,7 +308,7 @@ fn terminated(exit: &Exit, attempt: &Attempt, host: &Host) -> Value {
     json!({"terminated": terminated})
 }
 
-fn waiting(pod: &Pod, seen: &Seen, container: &Container, now: u64) -> Value {
+fn waiting(pod: &Pod, seen: &Observed, container: &Container, now: u64) -> Value {
     let say = |reason: &str, message: &str| {
         let mut waiting = json!({"reason": reason});
         if !message.is_empty() {
@@ -323,7 +323,7 @@ fn waiting(pod: &Pod, seen: &Seen, container: &Container, now: u64) -> Value {
             return say(creating, &failure.message);
         }
     }
-    let back_off = seen.newest(&container.name).and_then(|newest| Some(restart::due(newest, newest.exit()?)));
+    let back_off = seen.newest(&container.name).and_then(|newest| Some(backoff::due(newest, newest.exit()?)));
     if let Some(failure) =
         seen.failure(&format!("container/{}", container.name)).filter(|_| back_off.is_none_or(|due| due <= now))
     {
@@ -341,7 +341,7 @@ fn waiting(pod: &Pod, seen: &Seen, container: &Container, now: u64) -> Value {
         };
     }
     let Some(newest) = seen.newest(&container.name) else { return say(creating, "") };
-    let due = newest.exit().map(|exit| restart::due(newest, exit).saturating_sub(exit.finished));
+    let due = newest.exit().map(|exit| backoff::due(newest, exit).saturating_sub(exit.finished));
     match due.filter(|wait| *wait > 0) {
         Some(wait) => say(
             "CrashLoopBackOff",

@@ -1,6 +1,6 @@
 //! Whether a pod takes more of the node's disk than it may: `emptyDir.sizeLimit` and limits of `ephemeral-storage`, by the rules and in the
 //! words of a kubelet (pkg/kubelet/eviction). Pure.
-use super::quantity::thousandths;
+use super::resources::thousandths;
 use super::spec::{Amount, Container, Pod};
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ mod controllers;
 mod limit;
 
 use super::{ContainerView, SandboxSpec};
-use crate::pod::quantity::Limits;
+use crate::pod::resources::Limits;
 pub use limit::limit;
 use serde_json::{Value, json};
 use std::io;

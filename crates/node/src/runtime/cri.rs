@@ -12,7 +12,7 @@ use super::{
 use crate::image::reference::Reference;
 use crate::limits::{CRI_NETWORK_TRIES, CRI_NETWORK_WAIT, CRI_PULL_WAIT, CRI_WAIT};
 use crate::network::cni::Place;
-use crate::pod::quantity::Limits;
+use crate::pod::resources::Limits;
 use messages as cri;
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -8,7 +8,7 @@ use crate::image::registry;
 use crate::image::store::Images;
 use crate::limits::SHIM_WAIT;
 use crate::network::PodNetwork;
-use crate::pod::quantity::Limits;
+use crate::pod::resources::Limits;
 use crate::runtime::{cgroup, container_log, oci, process, termination};
 use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, LOST_FILE, Reply, Request, Run, SANDBOX_FILE,

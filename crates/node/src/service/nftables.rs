@@ -3,8 +3,8 @@
 pub mod render;
 pub mod ruleset;
 
-use super::table::{Server, servers};
-use super::{Done, Services, flows};
+use super::table::{ServicePort, servers};
+use super::{Done, Services, conntrack};
 use crate::network::address::Range;
 use crate::nft;
 use render::{Place, render};
@@ -27,7 +27,7 @@ pub struct Nftables {
 struct Written {
     /// What stands in the kernel, as far as we know; `None`: anything.
     ruleset: Option<Ruleset>,
-    servers: Vec<Server>,
+    servers: Vec<ServicePort>,
 }
 
 impl Nftables {
@@ -66,9 +66,9 @@ impl Nftables {
             }
             None => nft::apply(&ruleset.whole(&self.table)).await?,
         }
-        let stale = flows::stale(&written.servers, &servers);
+        let stale = conntrack::stale(&written.servers, &servers);
         *written = Written { ruleset: Some(ruleset), servers };
-        flows::cut(stale).await;
+        conntrack::cut(stale).await;
         Ok(())
     }
 

@@ -52,7 +52,7 @@ pub type Source = (Ipv4Addr, u8);
 
 /// One port of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Server {
+pub struct ServicePort {
     /// Namespace and name.
     pub service: String,
     pub port_name: String,
@@ -78,7 +78,7 @@ pub struct Server {
 
 /// How good an endpoint is. Only the best kind there is gets connections (KEP-1669).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Worth {
+enum EndpointPreference {
     /// It is going, and answers until it has gone.
     Draining,
     Ready,
@@ -86,7 +86,7 @@ enum Worth {
 
 /// The virtual servers, in the order of their services' namespaces and names.
 #[must_use]
-pub fn servers(services: &[Value], slices: &[Value], node: &str) -> Vec<Server> {
+pub fn servers(services: &[Value], slices: &[Value], node: &str) -> Vec<ServicePort> {
     let mut slices_of: BTreeMap<(&str, &str), Vec<&Value>> = BTreeMap::new();
     let ours = |slice: &&Value| matches!(text(slice, "/addressType"), "IPv4" | "") && !headless(slice);
     for slice in slices.iter().filter(ours) {
@@ -116,13 +116,13 @@ fn served(service: &Value) -> bool {
         && service.pointer("/metadata/labels/service.kubernetes.io~1service-proxy-name").is_none()
 }
 
-fn server(service: &Value, port: &Value, slices: &[&Value], node: &str) -> Option<Server> {
+fn server(service: &Value, port: &Value, slices: &[&Value], node: &str) -> Option<ServicePort> {
     let protocol = Protocol::parse(text(port, "/protocol"))?;
     let port_name = text(port, "/name");
     let found = found(slices, port_name, protocol, node);
     let kind = text(service, "/spec/type");
     let balanced = kind == "LoadBalancer";
-    Some(Server {
+    Some(ServicePort {
         service: format!("{}/{}", text(service, "/metadata/namespace"), text(service, "/metadata/name")),
         port_name: port_name.to_owned(),
         protocol,
@@ -141,7 +141,12 @@ fn server(service: &Value, port: &Value, slices: &[&Value], node: &str) -> Optio
 }
 
 /// Every endpoint of this port that may be used at all: how good it is, and whether it is on this node.
-fn found(slices: &[&Value], port_name: &str, protocol: Protocol, node: &str) -> BTreeMap<Endpoint, (Worth, bool)> {
+fn found(
+    slices: &[&Value],
+    port_name: &str,
+    protocol: Protocol,
+    node: &str,
+) -> BTreeMap<Endpoint, (EndpointPreference, bool)> {
     let mut found = BTreeMap::new();
     for slice in slices {
         let same = |port: &&Value| {
@@ -161,22 +166,22 @@ fn found(slices: &[&Value], port_name: &str, protocol: Protocol, node: &str) -> 
     found
 }
 
-fn worth(endpoint: &Value) -> Option<Worth> {
+fn worth(endpoint: &Value) -> Option<EndpointPreference> {
     let condition = |name: &str| endpoint.pointer("/conditions").and_then(|all| all.get(name)).and_then(Value::as_bool);
     // What is not said of readiness counts as true, of terminating as false.
     let ready = condition("ready").unwrap_or(true);
     let serving = condition("serving").unwrap_or(ready);
     let terminating = condition("terminating").unwrap_or(false);
     if ready {
-        Some(Worth::Ready)
+        Some(EndpointPreference::Ready)
     } else if serving && terminating {
-        Some(Worth::Draining)
+        Some(EndpointPreference::Draining)
     } else {
         None
     }
 }
 
-fn best(found: &BTreeMap<Endpoint, (Worth, bool)>, only_local: bool) -> Vec<Endpoint> {
+fn best(found: &BTreeMap<Endpoint, (EndpointPreference, bool)>, only_local: bool) -> Vec<Endpoint> {
     let allowed = |local: bool| local || !only_local;
     let most = found.values().filter(|(_, local)| allowed(*local)).map(|(worth, _)| *worth).max();
     let chosen = found.iter().filter(|(_, (worth, local))| allowed(*local) && Some(*worth) == most);

@@ -1,6 +1,6 @@
 //! Services without root: listens on 127.0.0.1 at node ports and copies TCP connections to endpoints in turn. It must never
 //! listen on any other address, and never at a port behind which there is nobody.
-use super::table::{Endpoint, Protocol, Server, servers};
+use super::table::{Endpoint, Protocol, ServicePort, servers};
 use super::{Done, Services};
 use crate::limits::{SERVICE_ACCEPT_WAIT, SERVICE_CONNECT_WAIT, SERVICE_FORWARDS_MAX};
 use crate::network::address::Range;
@@ -87,7 +87,7 @@ impl Services for Userspace {
 }
 
 /// What is to be listened on. Whoever connects is on this node, so endpoints anywhere serve.
-fn wanted(servers: &[Server]) -> BTreeMap<u16, Vec<Endpoint>> {
+fn wanted(servers: &[ServicePort]) -> BTreeMap<u16, Vec<Endpoint>> {
     let mut wanted = BTreeMap::new();
     for server in servers.iter().filter(|server| server.protocol == Protocol::Tcp && !server.endpoints.is_empty()) {
         if let Some(port) = server.node_port {

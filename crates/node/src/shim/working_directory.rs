@@ -1,6 +1,6 @@
 //! A container's working directory is made where image and volumes lack it, as runc does. libcontainer only enters it.
 use crate::runtime::Mount;
-use crate::volume::beneath;
+use crate::volume::subpath;
 use std::path::Path;
 
 /// Makes `cwd` in the volume that it lies in, unless that is read-only, or else in `rootfs`. If it stays missing, the container says
@@ -13,7 +13,7 @@ pub(super) fn make(rootfs: &Path, mounts: &[Mount], cwd: &str) {
         Some((volume, rest)) => (volume.source.as_path(), rest),
         None => (rootfs, cwd.strip_prefix("/").unwrap_or(cwd)),
     };
-    if let Err(why) = beneath::open(base, &rest.to_string_lossy(), true) {
+    if let Err(why) = subpath::open(base, &rest.to_string_lossy(), true) {
         eprintln!("the working directory {} is not made: {why}", cwd.display());
     }
 }

@@ -1,17 +1,17 @@
 //! `nodeSelector` and required node affinity: the labels (and name) a node must have.
-use crate::cluster::Has;
-use crate::wanted::Wanted;
+use crate::cluster::NodeInfo;
+use crate::pod::PodInfo;
 use serde_json::Value;
 
-pub(super) fn refusal(pod: &Wanted, node: &Has) -> Option<String> {
+pub(super) fn refusal(pod: &PodInfo, node: &NodeInfo) -> Option<String> {
     (!matches(pod, node)).then(|| "node(s) didn't match Pod's node affinity/selector".into())
 }
 
-pub(crate) fn matches(pod: &Wanted, node: &Has) -> bool {
-    api::fit::selects(pod.spec(), node.name(), node.labels())
+pub(crate) fn matches(pod: &PodInfo, node: &NodeInfo) -> bool {
+    api::scheduling::matches_node_selector(pod.spec(), node.name(), node.labels())
 }
 
 /// All requirements of a term hold; an empty term matches nothing.
-pub(crate) fn term_matches(term: &Value, node: &Has) -> bool {
-    api::fit::term_matches(term, node.name(), node.labels())
+pub(crate) fn term_matches(term: &Value, node: &NodeInfo) -> bool {
+    api::scheduling::term_matches(term, node.name(), node.labels())
 }

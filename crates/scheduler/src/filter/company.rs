@@ -1,8 +1,8 @@
 //! Required pod affinity and anti-affinity, the pod's own and that of the pods already there.
-use crate::cluster::Has;
-use crate::company::Company;
+use crate::cluster::NodeInfo;
+use crate::company::AffinityState;
 
-pub(super) fn refusal(company: &Company, node: &Has) -> Option<String> {
+pub(super) fn refusal(company: &AffinityState, node: &NodeInfo) -> Option<String> {
     let wanted = company
         .affinity
         .iter()
@@ -15,6 +15,6 @@ pub(super) fn refusal(company: &Company, node: &Has) -> Option<String> {
     }
     let mut refused = company.refused.iter();
     refused
-        .any(|(topology, value)| api::fit::label(node.labels(), topology) == Some(value))
+        .any(|(topology, value)| api::scheduling::label(node.labels(), topology) == Some(value))
         .then(|| "node(s) didn't satisfy existing pods anti-affinity rules".into())
 }

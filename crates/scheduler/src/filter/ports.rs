@@ -1,8 +1,8 @@
 //! A port of the node's own address can be had once.
 use crate::cluster::Node;
-use crate::wanted::Wanted;
+use crate::pod::PodInfo;
 
-pub(super) fn refusal(pod: &Wanted, node: &Node) -> Option<String> {
+pub(super) fn refusal(pod: &PodInfo, node: &Node) -> Option<String> {
     if pod.ports.is_empty() {
         return None;
     }

@@ -1,10 +1,10 @@
 //! The node that most preferred node affinity terms match, by weight.
 use crate::candidate::{Candidate, more_is_better};
 use crate::filter::term_matches;
+use crate::pod::PodInfo;
 use crate::spec::list;
-use crate::wanted::Wanted;
 
-pub(super) fn scores(pod: &Wanted, candidates: &[Candidate<'_>]) -> Vec<i64> {
+pub(super) fn scores(pod: &PodInfo, candidates: &[Candidate<'_>]) -> Vec<i64> {
     let affinity = &pod.spec()["affinity"]["nodeAffinity"];
     let terms = list(affinity, "preferredDuringSchedulingIgnoredDuringExecution");
     let sum = |candidate: &Candidate<'_>| {

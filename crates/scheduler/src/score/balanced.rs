@@ -2,9 +2,9 @@
 use super::least::left;
 use crate::candidate::Candidate;
 use crate::limits::SCORE_MAX;
-use crate::wanted::Wanted;
+use crate::pod::PodInfo;
 
-pub(super) fn scores(pod: &Wanted, candidates: &[Candidate<'_>]) -> Vec<i64> {
+pub(super) fn scores(pod: &PodInfo, candidates: &[Candidate<'_>]) -> Vec<i64> {
     let score = |candidate: &Candidate<'_>| {
         let [cpu, memory] = left(pod, *candidate);
         SCORE_MAX - (cpu - memory).abs() / 2

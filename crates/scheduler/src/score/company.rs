@@ -1,9 +1,9 @@
 //! Preferred pod affinity and anti-affinity, by weight and count of the company.
 use crate::candidate::Candidate;
-use crate::company::Company;
+use crate::company::AffinityState;
 use crate::limits::SCORE_MAX;
 
-pub(super) fn scores(company: &Company, candidates: &[Candidate<'_>]) -> Vec<i64> {
+pub(super) fn scores(company: &AffinityState, candidates: &[Candidate<'_>]) -> Vec<i64> {
     let sum = |candidate: &Candidate<'_>| -> i64 {
         company.preferred.iter().map(|(weight, places)| weight * places.at(candidate.has).all()).sum()
     };

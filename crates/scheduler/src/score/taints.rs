@@ -1,10 +1,10 @@
 //! The node with the fewest `PreferNoSchedule` taints that the pod does not tolerate.
 use crate::candidate::{Candidate, fewer_is_better};
+use crate::pod::PodInfo;
 use crate::spec::list;
-use crate::wanted::Wanted;
-use api::fit::tolerated;
+use api::scheduling::tolerated;
 
-pub(super) fn scores(pod: &Wanted, candidates: &[Candidate<'_>]) -> Vec<i64> {
+pub(super) fn scores(pod: &PodInfo, candidates: &[Candidate<'_>]) -> Vec<i64> {
     let tolerations = list(pod.spec(), "tolerations");
     let count = |candidate: &Candidate<'_>| {
         let soft = candidate.has.taints.iter().filter(|taint| taint.effect == "PreferNoSchedule");

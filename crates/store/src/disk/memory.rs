@@ -87,6 +87,6 @@ mod tests {
     #[test]
     fn memory_disk_passes_the_exam() {
         let disk = MemoryDisk::default();
-        crate::disk::exam::exam(&mut || Arc::new(disk.clone()));
+        crate::disk::contract_tests::exam(&mut || Arc::new(disk.clone()));
     }
 }

@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn real_disk_passes_the_exam() {
         let directory = tempfile::tempdir().expect("a directory");
-        crate::disk::exam::exam(&mut || Arc::new(RealDisk::open(directory.path()).expect("opens")));
+        crate::disk::contract_tests::exam(&mut || Arc::new(RealDisk::open(directory.path()).expect("opens")));
     }
 
     #[test]

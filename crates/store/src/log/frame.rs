@@ -59,15 +59,15 @@ impl Kind {
 
 /// The hash of everything up to an entry: BLAKE3, cut to 128 bits, over the chain before it, what the entry is, and its payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Chain(pub [u8; 16]);
+pub struct ChainHash(pub [u8; 16]);
 
-impl std::fmt::Display for Chain {
+impl std::fmt::Display for ChainHash {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:032x}", u128::from_be_bytes(self.0))
     }
 }
 
-impl Chain {
+impl ChainHash {
     /// The chain after `frame`.
     #[must_use]
     pub fn then(self, frame: &Frame) -> Self {
@@ -124,7 +124,7 @@ pub(crate) struct Head {
     pub(crate) term: u64,
     pub(crate) leader: u64,
     pub(crate) time: u64,
-    pub(crate) chain: Chain,
+    pub(crate) chain: ChainHash,
 }
 
 impl Head {
@@ -191,7 +191,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Head, Bad> {
         term: u64_at(raw, 24),
         leader: u64_at(raw, 32),
         time: u64_at(raw, 40),
-        chain: Chain(raw[48..64].try_into().expect("sixteen bytes were taken")),
+        chain: ChainHash(raw[48..64].try_into().expect("sixteen bytes were taken")),
     };
     if head.length as usize > FRAME_BYTES_MAX {
         return Err(Bad::Damaged("longer than a frame may be"));
@@ -234,7 +234,7 @@ mod tests {
             term: 2,
             leader: 9,
             time: 1_000,
-            chain: Chain([6; 16]),
+            chain: ChainHash([6; 16]),
         }
     }
 

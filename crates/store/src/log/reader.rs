@@ -3,8 +3,8 @@
 use crate::disk::{Disk, DiskError};
 use crate::limits::{FRAME_BYTES_MAX, READ_BYTES};
 use crate::log::error::LogError;
-use crate::log::frame::{self, Bad, Chain, Frame, Kind, Position};
-use crate::log::ledger::{Ledger, Offsets};
+use crate::log::frame::{self, Bad, ChainHash, Frame, Kind, Position};
+use crate::log::index::{LogIndex, Offsets};
 use crate::log::segment::{Opening, scan};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -15,17 +15,17 @@ const GUESS_BYTES: usize = 4096;
 #[derive(Clone)]
 pub struct Reader {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) ledger: Arc<Mutex<Ledger>>,
+    pub(crate) ledger: Arc<Mutex<LogIndex>>,
 }
 
 /// Where an entry is found.
 enum Place {
-    Memory(Box<(Frame, Chain)>),
+    Memory(Box<(Frame, ChainHash)>),
     Disk { segment: String, offset: u64 },
 }
 
 impl Reader {
-    pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
+    pub(crate) fn ledger(&self) -> MutexGuard<'_, LogIndex> {
         self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -65,7 +65,7 @@ impl Reader {
     ///
     /// # Errors
     /// As `entry`.
-    pub fn chain_at(&self, index: u64) -> Result<Option<Chain>, LogError> {
+    pub fn chain_at(&self, index: u64) -> Result<Option<ChainHash>, LogError> {
         {
             let ledger = self.ledger();
             if ledger.now.next.checked_sub(1) == Some(index) {
@@ -84,7 +84,7 @@ impl Reader {
     ///
     /// # Errors
     /// As `entry`.
-    pub fn entry_and_chain(&self, index: u64) -> Result<Option<(Frame, Chain)>, LogError> {
+    pub fn entry_and_chain(&self, index: u64) -> Result<Option<(Frame, ChainHash)>, LogError> {
         Ok(match self.place(index)? {
             None => None,
             Some(Place::Memory(found)) => Some(*found),
@@ -97,8 +97,8 @@ impl Reader {
     ///
     /// # Errors
     /// As `entry`.
-    pub fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<(Frame, Chain)>, LogError> {
-        let mut found: Vec<(Frame, Chain)> = Vec::new();
+    pub fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<(Frame, ChainHash)>, LogError> {
+        let mut found: Vec<(Frame, ChainHash)> = Vec::new();
         let mut bytes = 0;
         let mut window = Window::default();
         for index in from..to.min(self.next()) {
@@ -169,7 +169,7 @@ impl Reader {
         Ok(offsets)
     }
 
-    fn read(&self, segment: &str, offset: u64, index: u64) -> Result<(Frame, Chain), LogError> {
+    fn read(&self, segment: &str, offset: u64, index: u64) -> Result<(Frame, ChainHash), LogError> {
         let mut length = GUESS_BYTES;
         loop {
             let bytes = self.disk.read_at(segment, offset, length).map_err(|why| gone(why.into(), index))?;
@@ -204,7 +204,7 @@ impl Window {
         segment: &str,
         offset: u64,
         index: u64,
-    ) -> Result<Option<(Frame, Chain)>, LogError> {
+    ) -> Result<Option<(Frame, ChainHash)>, LogError> {
         for fresh in [false, true] {
             if fresh {
                 let bytes = reader.disk.read_at(segment, offset, READ_BYTES).map_err(|why| gone(why.into(), index))?;
@@ -227,7 +227,7 @@ fn checked(
     index: u64,
     bytes: &[u8],
     read: Result<frame::Head, Bad>,
-) -> Result<(Frame, Chain), LogError> {
+) -> Result<(Frame, ChainHash), LogError> {
     let damaged = |what: &str| LogError::Damaged { segment: segment.to_owned(), offset, what: what.to_owned() };
     match read {
         Ok(head) if head.kind.is_entry() && head.index == index => {

@@ -2,12 +2,12 @@
 use crate::disk::Disk;
 use crate::log::error::LogError;
 use crate::log::frame::{self, Kind, Position};
-use crate::log::ledger::{Ledger, Offsets, Segment};
+use crate::log::index::{LogIndex, Offsets, Segment};
 use crate::log::reader::truncated_to;
 use crate::log::segment::{End, Opening, later_batch, name, scan, sequence};
 
 /// Reads what is on `disk`. With `mend`, what was never finished is cut off, and what is there is made durable.
-pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, mend: bool) -> Result<Ledger, LogError> {
+pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, mend: bool) -> Result<LogIndex, LogError> {
     let mut sequences: Vec<u64> = disk.list()?.iter().filter_map(|name| sequence(name)).collect();
     sequences.sort_unstable();
     for pair in sequences.windows(2) {
@@ -68,9 +68,9 @@ pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, mend: bool) -> Res
     }
 }
 
-fn fresh(cluster: Option<u128>) -> Ledger {
+fn fresh(cluster: Option<u128>) -> LogIndex {
     let now = Opening { cluster: cluster.unwrap_or(0), batch: 1, ..Opening::default() };
-    let mut ledger = Ledger::default();
+    let mut ledger = LogIndex::default();
     ledger.now = now;
     ledger
 }
@@ -92,8 +92,8 @@ fn read_whole(disk: &dyn Disk, name: &str) -> Result<Vec<u8>, LogError> {
 }
 
 /// The sealed segments by their openings; what they hold is read when somebody asks.
-fn read_openings(disk: &dyn Disk, sequences: &[u64]) -> Result<Ledger, LogError> {
-    let mut ledger = Ledger::default();
+fn read_openings(disk: &dyn Disk, sequences: &[u64]) -> Result<LogIndex, LogError> {
+    let mut ledger = LogIndex::default();
     for &sequence in sequences {
         let name = name(sequence);
         let bytes = disk.read_at(&name, 0, 4096)?;
@@ -106,7 +106,7 @@ fn read_openings(disk: &dyn Disk, sequences: &[u64]) -> Result<Ledger, LogError>
     Ok(ledger)
 }
 
-fn push(ledger: &mut Ledger, sequence: u64, segment: Segment) -> Result<(), LogError> {
+fn push(ledger: &mut LogIndex, sequence: u64, segment: Segment) -> Result<(), LogError> {
     let damaged = |what: &str| LogError::Damaged { segment: segment.name.clone(), offset: 0, what: what.to_owned() };
     if segment.opening.sequence != sequence {
         return Err(damaged("it says that it is another segment"));
@@ -121,7 +121,7 @@ fn push(ledger: &mut Ledger, sequence: u64, segment: Segment) -> Result<(), LogE
 }
 
 fn read_last(
-    ledger: &mut Ledger,
+    ledger: &mut LogIndex,
     sequence: u64,
     opening: &Opening,
     start: usize,
@@ -169,7 +169,7 @@ fn read_last(
     let whole = end.whole as u64;
     let last = Segment { name: segment, opening: opening.clone(), bytes: whole, offsets: Some(offsets), used: 0 };
     push(ledger, sequence, last)?;
-    ledger.start = Ledger::first_readable(&ledger.segments);
+    ledger.start = LogIndex::first_readable(&ledger.segments);
     ledger.flushed = end.batch - 1;
     // What was taken away had been purged, though the mark of that may not have reached the disk.
     let first = ledger.segments.iter().rev().find(|segment| segment.opening.next == ledger.start);

@@ -5,8 +5,8 @@
 //! and if it looks as unfinished writes do (`tear`).
 use crate::limits::VOTE_BYTES_MAX;
 use crate::log::error::LogError;
-use crate::log::frame::{self, ALIGN, Bad, Chain, HEAD, Head, Kind, Position};
-use crate::log::tear::unfinished;
+use crate::log::frame::{self, ALIGN, Bad, ChainHash, HEAD, Head, Kind, Position};
+use crate::log::torn_write::unfinished;
 
 const MAGIC: [u8; 8] = *b"RUTTERLG";
 const VERSION: u32 = 1;
@@ -30,7 +30,7 @@ pub(crate) struct Opening {
     pub(crate) term: u64,
     pub(crate) leader: u64,
     /// Chain of the entry before `next`.
-    pub(crate) chain: Chain,
+    pub(crate) chain: ChainHash,
     pub(crate) vote: Vec<u8>,
     pub(crate) committed: Option<Position>,
     /// Raft needs nothing up to here.

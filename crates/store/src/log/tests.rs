@@ -120,7 +120,7 @@ fn log_goes_on_after_a_snapshot_ahead_of_it() {
     let disk = MemoryDisk::default();
     let log = filled(&disk, 20);
     let upto = Position { index: 49, term: 3, leader: 2 };
-    let chain = Chain([5; 16]);
+    let chain = ChainHash([5; 16]);
     log.purge(upto, Some(chain)).expect("purges");
     assert_eq!(log.reader().last(), Some(upto));
     assert_eq!(log.reader().entry(10), Err(LogError::Gone { index: 10 }), "what stood before is not of this history");

@@ -1,10 +1,10 @@
 //! What watchers are promised: every event they want, in order, once; a wake for each batch that has one; and no cost when gone.
 use super::*;
-use api::event::Act;
 use api::facet::Facet;
-use api::key::Key;
 use api::object::Uid;
+use api::object::key::Key;
 use api::revision::Millis;
+use api::watch_event::EventType;
 use std::sync::atomic::AtomicUsize;
 use std::task::Wake;
 
@@ -31,34 +31,34 @@ fn object(resource: &str, namespace: &str, name: &str, node: &str, revision: u64
     })
 }
 
-fn event(revision: u64, object: Arc<Object>, before: Option<Arc<Object>>) -> Arc<Event> {
-    let act = if before.is_some() { Act::Modified } else { Act::Added };
-    Arc::new(Event { act, revision: Revision(revision), time: Millis(0), object, before })
+fn event(revision: u64, object: Arc<Object>, before: Option<Arc<Object>>) -> Arc<WatchEvent> {
+    let act = if before.is_some() { EventType::Modified } else { EventType::Added };
+    Arc::new(WatchEvent { act, revision: Revision(revision), time: Millis(0), object, before })
 }
 
-fn pod(revision: u64, namespace: &str, name: &str, node: &str) -> Arc<Event> {
+fn pod(revision: u64, namespace: &str, name: &str, node: &str) -> Arc<WatchEvent> {
     event(revision, object("pods", namespace, name, node, revision), None)
 }
 
-fn interest(resource: &str, namespace: &str, name: &str, node: &str) -> Interest {
+fn interest(resource: &str, namespace: &str, name: &str, node: &str) -> WatchFilter {
     let some = |text: &str| (!text.is_empty()).then(|| Arc::from(text));
     let field = some(node).map(|node| (Arc::from("spec.nodeName"), node));
-    Interest { resource: some(resource), namespace: some(namespace), name: some(name), field }
+    WatchFilter { resource: some(resource), namespace: some(namespace), name: some(name), field }
 }
 
-fn poll(watcher: &mut Watcher, max: usize) -> Poll<Result<(Vec<u64>, u64), Behind>> {
+fn poll(watcher: &mut Watcher, max: usize) -> Poll<Result<(Vec<u64>, u64), RevisionTooOld>> {
     let polled = watcher.poll(&mut Context::from_waker(Waker::noop()), max);
     polled.map_ok(|batch| (batch.events.iter().map(|event| event.revision.0).collect(), batch.through.0))
 }
 
-fn ready(revisions: &[u64], through: u64) -> Poll<Result<(Vec<u64>, u64), Behind>> {
+fn ready(revisions: &[u64], through: u64) -> Poll<Result<(Vec<u64>, u64), RevisionTooOld>> {
     Poll::Ready(Ok((revisions.to_vec(), through)))
 }
 
 #[test]
 fn each_is_told_what_it_wants() {
     let hub = Hub::starting_at(Revision(10));
-    let table: [(Interest, &[u64]); 8] = [
+    let table: [(WatchFilter, &[u64]); 8] = [
         (interest("", "", "", ""), &[11, 12, 13, 14, 15]),
         (interest("pods", "", "", ""), &[11, 12, 13, 15]),
         (interest("pods", "a", "", ""), &[11, 12, 15]),
@@ -113,13 +113,16 @@ fn watcher_that_is_passed_is_behind_and_others_are_not() {
     }
     assert_eq!(poll(&mut quiet, 9), Poll::Pending, "it missed nothing");
     assert_eq!(quiet.cursor(), Revision(total));
-    assert_eq!(poll(&mut slow, 9), Poll::Ready(Err(Behind { oldest: Revision(10) })));
-    assert_eq!(hub.watch(interest("pods", "", "", ""), Revision(9)).err(), Some(Behind { oldest: Revision(10) }));
+    assert_eq!(poll(&mut slow, 9), Poll::Ready(Err(RevisionTooOld { oldest: Revision(10) })));
+    assert_eq!(
+        hub.watch(interest("pods", "", "", ""), Revision(9)).err(),
+        Some(RevisionTooOld { oldest: Revision(10) })
+    );
     let mut again = hub.watch(interest("pods", "", "", ""), Revision(10)).expect("in memory");
     assert_eq!(poll(&mut again, 1), ready(&[11], 11));
     hub.skip_to(Revision(total + 100));
-    assert_eq!(poll(&mut again, 1), Poll::Ready(Err(Behind { oldest: Revision(total + 100) })));
-    assert_eq!(poll(&mut quiet, 1), Poll::Ready(Err(Behind { oldest: Revision(total + 100) })));
+    assert_eq!(poll(&mut again, 1), Poll::Ready(Err(RevisionTooOld { oldest: Revision(total + 100) })));
+    assert_eq!(poll(&mut quiet, 1), Poll::Ready(Err(RevisionTooOld { oldest: Revision(total + 100) })));
 }
 
 #[test]
@@ -216,15 +219,15 @@ fn large_objects_push_out_earlier_ones() {
         hub.publish(&[large(revision)], Revision(revision));
     }
     // Four of them fill it; who was there before reads on from the log.
-    assert!(hub.watch(Interest::default(), Revision(5)).is_ok());
-    assert_eq!(hub.watch(Interest::default(), Revision(4)).map(|_| ()), Err(Behind { oldest: Revision(5) }));
+    assert!(hub.watch(WatchFilter::default(), Revision(5)).is_ok());
+    assert_eq!(hub.watch(WatchFilter::default(), Revision(4)).map(|_| ()), Err(RevisionTooOld { oldest: Revision(5) }));
 }
 
 /// A slow watcher holds few large objects at once, and misses none.
 #[test]
 fn a_batch_has_an_end_in_bytes() {
     let hub = Hub::starting_at(Revision(0));
-    let mut watcher = hub.watch(Interest::default(), Revision(0)).expect("a watcher");
+    let mut watcher = hub.watch(WatchFilter::default(), Revision(0)).expect("a watcher");
     for revision in 1..=9 {
         let object = object("configmaps", "n", "x", "", revision);
         let bytes = bytes::Bytes::from(vec![0; crate::limits::WATCH_BATCH_BYTES / 2]);

@@ -2,8 +2,8 @@
 #![allow(dead_code, reason = "each test file uses its own part")]
 use api::command::{Change, Command, CommandId, Condition, Entry, Write};
 use api::facet::{Facet, Owner};
-use api::key::Key;
 use api::object::Body;
+use api::object::key::Key;
 use api::record;
 use api::revision::{Millis, Revision};
 use proptest::prelude::*;

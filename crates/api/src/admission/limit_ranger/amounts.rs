@@ -1,5 +1,5 @@
 //! What containers, pods and claims ask for. It compares nothing.
-use crate::pod::resources::{self, Amounts, amounts};
+use crate::kinds::core::pod::resources::{self, Amounts, amounts};
 use serde_json::Value;
 
 /// What is asked for, and what may at most be used.

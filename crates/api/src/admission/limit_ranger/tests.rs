@@ -1,12 +1,12 @@
 //! What LimitRanges give and refuse, word by word.
 use super::PLUGIN;
-use crate::admission::town::{Town, kind};
+use crate::admission::fake_cluster::{FakeCluster, kind};
 use serde_json::{Value, json};
 
-fn town(item: Value) -> Town {
+fn town(item: Value) -> FakeCluster {
     let mut range = json!({"metadata": {"name": "r", "namespace": "a"}, "spec": {"limits": [item]}});
     crate::schema::default(kind("limitranges"), &mut range);
-    Town::default().with("limitranges", &range)
+    FakeCluster::default().with("limitranges", &range)
 }
 
 fn pod(resources: &Value) -> Value {

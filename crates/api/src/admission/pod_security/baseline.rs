@@ -1,5 +1,5 @@
 //! What the baseline policy forbids: known ways out of a container (Kubernetes, Pod Security Standards). One function a check.
-use super::words::{Pod, Violation, context, name, named, plural, quoted, setters, strange, violation};
+use super::violation::{Pod, Violation, context, name, named, plural, quoted, setters, strange, violation};
 use crate::admission::request::items;
 use serde_json::Value;
 use std::collections::BTreeSet;

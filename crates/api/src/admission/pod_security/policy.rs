@@ -1,7 +1,7 @@
 //! The policies as a namespace's labels name them, and which checks each is made of: a level, as it was in some version of Kubernetes.
 use super::baseline;
 use super::restricted;
-use super::words::{Pod, Violation};
+use super::violation::{Pod, Violation};
 use crate::status::Cause;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! What the restricted policy demands beyond the baseline: what hardens a container (Kubernetes, Pod Security Standards). One function a check.
 use super::baseline::{PROFILES, profiles};
-use super::words::{Pod, Violation, context, name, named, plural, quoted, setters, strange, violation};
+use super::violation::{Pod, Violation, context, name, named, plural, quoted, setters, strange, violation};
 use crate::admission::request::items;
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! Each check with what it refuses and how that is told, and how versions and levels choose among them.
 use super::PLUGIN;
 use super::policy::{Level, Policy, violations};
-use super::words::Pod;
-use crate::admission::town::Town;
+use super::violation::Pod;
+use crate::admission::fake_cluster::FakeCluster;
 use serde_json::{Value, json};
 
 fn told(level: Level, version: Option<u32>, annotations: &Value, spec: &Value) -> Vec<String> {
@@ -130,9 +130,9 @@ fn a_policy_is_that_of_its_version() {
     }
 }
 
-fn town(labels: &Value) -> Town {
+fn town(labels: &Value) -> FakeCluster {
     let pod = json!({"metadata": {"name": "p", "namespace": "a"}, "spec": one(&json!({"privileged": true}))});
-    Town::default().with("namespaces", &json!({"metadata": {"name": "a", "labels": labels}})).with("pods", &pod)
+    FakeCluster::default().with("namespaces", &json!({"metadata": {"name": "a", "labels": labels}})).with("pods", &pod)
 }
 
 #[test]

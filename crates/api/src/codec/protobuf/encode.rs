@@ -3,11 +3,11 @@
 //!
 //! An answer is `k8s\0` and a `runtime.Unknown`; a watch is frames of a length (4 bytes, big endian) and a bare `meta/v1` WatchEvent,
 //! whose object is a whole envelope again.
-use crate::base64;
-use crate::codec::protobuf::back::Back;
 use crate::codec::protobuf::envelope::{MAGIC, of_kind};
 use crate::codec::protobuf::plan::{Kind, Plans, Step, plans};
+use crate::codec::protobuf::reverse_writer::Back;
 use crate::codec::protobuf::tree::{Members, Node, read};
+use crate::format::base64;
 use crate::schema::structure::Shape;
 use crate::status::Status;
 

@@ -1,7 +1,7 @@
 //! Defaults of the kinds by which a cluster is run: webhooks, policies, flow control, devices, autoscalers, outside servers.
-use super::parts::{inside, items, missing, set};
 use crate::kind::Kind;
 use crate::kinds::default_metrics;
+use crate::kinds::defaults::{inside, items, missing, set};
 use serde_json::{Value, json};
 
 pub(super) fn fill(kind: &Kind, value: &mut Value) {

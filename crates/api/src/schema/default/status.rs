@@ -1,7 +1,7 @@
 //! The status of an object before anybody has written one. Kubernetes shows one for every built-in kind that has a status, with the
 //! members that its encoder never leaves out.
-use super::parts::{inside, set};
 use crate::kind::Kind;
+use crate::kinds::defaults::{inside, set};
 use serde_json::{Value, json};
 
 pub(super) fn fill(kind: &Kind, value: &mut Value) {

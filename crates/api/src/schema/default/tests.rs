@@ -1,10 +1,10 @@
 //! Tests of defaults: what kube-apiserver was recorded to add, and that twice is once.
 use super::fill;
-use crate::kinds::set::Kinds;
+use crate::kinds::registry::KindRegistry;
 use serde_json::{Value, json};
 
 fn filled(api_version: &str, kind: &str, mut value: Value) -> Value {
-    let kinds = Kinds::new([]);
+    let kinds = KindRegistry::new([]);
     let kind = kinds.by_api_version(api_version, kind).expect("built in");
     fill(kind, &mut value);
     let once = value.clone();

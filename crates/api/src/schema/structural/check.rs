@@ -1,24 +1,24 @@
 //! Whether an object is what a structural schema allows, in the words of Kubernetes' OpenAPI validator. It changes nothing.
-use super::combine::combined;
+use super::all_of::combined;
 use super::format;
 use super::node::{Additional, Limits, Node, Unique};
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// More problems than this are not told.
 const PROBLEMS_MAX: usize = 100;
 
-pub(super) fn root(node: &Node, value: &Value, old: Option<&Value>, problems: &mut Problems) {
+pub(super) fn root(node: &Node, value: &Value, old: Option<&Value>, problems: &mut FieldErrors) {
     any(node, value, old, "", problems);
 }
 
 /// One place of an object, called `path`.
-pub(super) fn place(node: &Node, value: &Value, path: &str, problems: &mut Problems) {
+pub(super) fn place(node: &Node, value: &Value, path: &str, problems: &mut FieldErrors) {
     any(node, value, None, path, problems);
 }
 
-fn any(node: &Node, value: &Value, old: Option<&Value>, path: &str, problems: &mut Problems) {
+fn any(node: &Node, value: &Value, old: Option<&Value>, path: &str, problems: &mut FieldErrors) {
     if problems.causes.len() >= PROBLEMS_MAX || old == Some(value) {
         return;
     }
@@ -58,7 +58,7 @@ fn any(node: &Node, value: &Value, old: Option<&Value>, path: &str, problems: &m
         _ => {}
     }
     let tried = |node: &Node| {
-        let mut inner = Problems::default();
+        let mut inner = FieldErrors::default();
         any(node, value, old, path, &mut inner);
         inner
     };
@@ -97,7 +97,7 @@ fn whole(value: &Value) -> bool {
     value.is_i64() || value.is_u64() || value.as_f64().is_some_and(|number| number.fract() == 0.0)
 }
 
-fn type_problem(node: &Node, value: &Value, path: &str, problems: &mut Problems) {
+fn type_problem(node: &Node, value: &Value, path: &str, problems: &mut FieldErrors) {
     let wanted = if node.int_or_string { "integer,string" } else { &*node.kind };
     let found = match value {
         Value::Null => "null",
@@ -112,7 +112,7 @@ fn type_problem(node: &Node, value: &Value, path: &str, problems: &mut Problems)
     problems.wrong_type(path, found, &why);
 }
 
-fn values(limits: &Limits, value: &Value, path: &str, problems: &mut Problems) {
+fn values(limits: &Limits, value: &Value, path: &str, problems: &mut FieldErrors) {
     if !limits.one_of_values.is_empty() && !limits.one_of_values.iter().any(|known| same(known, value)) {
         let known: Vec<String> = limits.one_of_values.iter().map(plain).collect();
         problems.unknown_word(path, value, &known.iter().map(String::as_str).collect::<Vec<_>>());
@@ -131,7 +131,7 @@ fn same(a: &Value, b: &Value) -> bool {
     a == b || (a.is_number() && b.is_number() && a.as_f64() == b.as_f64())
 }
 
-fn numbers(limits: &Limits, value: &Value, path: &str, problems: &mut Problems) {
+fn numbers(limits: &Limits, value: &Value, path: &str, problems: &mut FieldErrors) {
     let Some(number) = value.as_f64() else { return };
     let mut wrong = |why: String| problems.invalid(path, value, &format!("{path} in body {why}"));
     // Bounds of whole numbers are told as whole numbers.
@@ -165,7 +165,7 @@ fn float(number: f64) -> String {
     format!("{digits}e{sign}{power:0>2}")
 }
 
-fn texts(limits: &Limits, text: &str, path: &str, problems: &mut Problems) {
+fn texts(limits: &Limits, text: &str, path: &str, problems: &mut FieldErrors) {
     let mut wrong = |why: String| problems.invalid_text(path, text, &format!("{path} in body {why}"));
     let length = text.chars().count() as u64;
     if let Some(least) = limits.length.0.filter(|least| length < *least) {
@@ -188,7 +188,7 @@ fn counts(
     what: &str,
     value: &Value,
     path: &str,
-    problems: &mut Problems,
+    problems: &mut FieldErrors,
 ) {
     if let Some(least) = bounds.0.filter(|least| count < *least) {
         problems.invalid(path, value, &format!("{path} in body should have at least {least} {what}"));
@@ -213,7 +213,7 @@ fn identity(unique: &Unique, item: &Value) -> Option<Value> {
     }
 }
 
-fn unique(node: &Node, items: &[Value], path: &str, problems: &mut Problems) {
+fn unique(node: &Node, items: &[Value], path: &str, problems: &mut FieldErrors) {
     let mut seen = std::collections::BTreeSet::new();
     for (at, item) in items.iter().enumerate() {
         let Some(identity) = identity(&node.unique, item) else { return };

@@ -8,7 +8,7 @@ pub(super) fn fits(format: &str, text: &str) -> bool {
         "date-time" | "datetime" => date_time(text),
         "date" => text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok(),
         "duration" => duration(text),
-        "byte" => crate::base64::decode(text).is_some(),
+        "byte" => crate::format::base64::decode(text).is_some(),
         "ipv4" => text.parse::<core::net::Ipv4Addr>().is_ok(),
         "ipv6" => text.parse::<core::net::Ipv6Addr>().is_ok(),
         "cidr" => cidr(text),
@@ -28,8 +28,8 @@ pub(super) fn fits(format: &str, text: &str) -> bool {
         "isbn10" => isbn10(text),
         "isbn13" => isbn13(text),
         "isbn" => isbn10(text) || isbn13(text),
-        "k8s-short-name" => crate::name::label(text).is_empty(),
-        "k8s-long-name" => crate::name::subdomain(text).is_empty(),
+        "k8s-short-name" => crate::validation::names::label(text).is_empty(),
+        "k8s-long-name" => crate::validation::names::subdomain(text).is_empty(),
         _ => true,
     }
 }

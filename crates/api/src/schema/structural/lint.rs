@@ -7,17 +7,17 @@ mod openapi;
 mod root;
 
 use super::node::{self, Node};
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use nested::Level;
 use serde_json::Value;
 
 /// Tells what is wrong with `schema`, which stands at `path`. `status`: its version has the status subresource.
 ///
 /// Rules in CEL (`x-kubernetes-validations`) are kept and not judged: whoever brings them is warned. Their door is in `openapi`.
-pub fn lint(schema: &Value, status: bool, path: &str, problems: &mut Problems) {
+pub fn lint(schema: &Value, status: bool, path: &str, problems: &mut FieldErrors) {
     let before = problems.causes.len();
     root::check(schema, status, path, problems);
-    let mut structural = Problems::default();
+    let mut structural = FieldErrors::default();
     invariants(schema, Level::Root, path, &mut structural);
     complete::check(schema, path, &mut structural);
     structural.causes.sort_by(|a, b| (&a.field, &a.message).cmp(&(&b.field, &b.message)));
@@ -25,7 +25,7 @@ pub fn lint(schema: &Value, status: bool, path: &str, problems: &mut Problems) {
     let sound = structural.causes.is_empty();
     problems.causes.append(&mut structural.causes);
     // What the schema cannot be read for (a pattern too large, too deep a nesting) is told last, and only if nothing else is.
-    let mut unreadable = Problems::default();
+    let mut unreadable = FieldErrors::default();
     let read: Node = node::read(schema, path, &mut unreadable);
     if sound && unreadable.causes.is_empty() {
         defaults::check(&read, path, problems);
@@ -37,7 +37,7 @@ pub fn lint(schema: &Value, status: bool, path: &str, problems: &mut Problems) {
 }
 
 /// What holds of every schema that is not below `allOf` and its like.
-fn invariants(schema: &Value, level: Level, path: &str, problems: &mut Problems) {
+fn invariants(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
     let kind = text(schema, "type");
     if kind == "array" && schema["items"].is_null() {
         problems.required(format!("{path}.items"), "must be specified");
@@ -61,7 +61,7 @@ fn invariants(schema: &Value, level: Level, path: &str, problems: &mut Problems)
     meta(schema, level, path, problems);
 }
 
-fn extensions(schema: &Value, path: &str, problems: &mut Problems) {
+fn extensions(schema: &Value, path: &str, problems: &mut FieldErrors) {
     if !flag(schema, "x-kubernetes-int-or-string") {
         return;
     }
@@ -74,7 +74,7 @@ fn extensions(schema: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// Which types must be there.
-fn kinds(schema: &Value, level: Level, path: &str, problems: &mut Problems) {
+fn kinds(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
     let (kind, embedded) = (text(schema, "type"), flag(schema, "x-kubernetes-embedded-resource"));
     let preserves = flag(schema, "x-kubernetes-preserve-unknown-fields");
     let at = format!("{path}.type");
@@ -102,7 +102,7 @@ fn kinds(schema: &Value, level: Level, path: &str, problems: &mut Problems) {
 }
 
 /// What may be said of `apiVersion`, `kind` and `metadata` where an object stands.
-fn meta(schema: &Value, level: Level, path: &str, problems: &mut Problems) {
+fn meta(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
     if level != Level::Root && !flag(schema, "x-kubernetes-embedded-resource") {
         return;
     }

@@ -1,7 +1,7 @@
 //! One place of a structural schema, read from JSON. It never sees an object.
 pub mod pattern;
 
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use regex::Regex;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -72,11 +72,11 @@ pub struct Limits {
 
 /// Reads a schema; `path` is where it stands in its definition. Only what cannot be read is told: the rest is `lint`'s.
 #[must_use]
-pub fn read(source: &Value, path: &str, problems: &mut Problems) -> Node {
+pub fn read(source: &Value, path: &str, problems: &mut FieldErrors) -> Node {
     place(source, path, problems, 0)
 }
 
-fn place(source: &Value, path: &str, problems: &mut Problems, depth: usize) -> Node {
+fn place(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -> Node {
     let mut node = Node::default();
     if depth > DEPTH_MAX {
         problems.forbidden(path, &format!("schemas may be nested {DEPTH_MAX} deep"));
@@ -122,7 +122,7 @@ fn words(value: &Value) -> Vec<Box<str>> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
 }
 
-fn limits(source: &Value, path: &str, problems: &mut Problems, depth: usize) -> Limits {
+fn limits(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -> Limits {
     let bound = |name: &str, exclusive: &str| {
         source[name].as_f64().map(|bound| (bound, source[exclusive].as_bool().unwrap_or(false)))
     };

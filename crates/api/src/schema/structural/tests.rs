@@ -1,6 +1,6 @@
 //! A structural schema over objects: what is pruned, what is filled in, what is refused.
 use super::Structural;
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
 fn schema() -> Structural {
@@ -15,14 +15,14 @@ fn schema() -> Structural {
         "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
         "none": {"type": "string", "nullable": true},
     }}}});
-    let mut problems = Problems::default();
+    let mut problems = FieldErrors::default();
     let schema = Structural::read(&source, "", &mut problems);
     assert!(problems.causes.is_empty(), "{:?}", problems.causes);
     schema
 }
 
 fn problems(value: &Value) -> Vec<String> {
-    let mut problems = Problems::default();
+    let mut problems = FieldErrors::default();
     schema().check(value, None, &mut problems);
     problems.causes.into_iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
 }

@@ -1,13 +1,13 @@
 //! Roles and bindings (rbac.authorization.k8s.io). It never asks who may do what.
-use super::labels;
-use super::words::{go_role, invalid_shown, items, one_of, text};
-use crate::field::Problems;
+use crate::validation::checks::{go_role, invalid_shown, items, one_of, text};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::labels;
 use serde_json::Value;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// The rules of a Role or ClusterRole.
-pub(super) fn rules(value: &Value, namespaced: bool, problems: &mut Problems) {
+pub(super) fn rules(value: &Value, namespaced: bool, problems: &mut FieldErrors) {
     for (at, rule) in items(value, "rules").iter().enumerate() {
         let path = format!("rules[{at}]");
         let empty = |member: &str| items(rule, member).is_empty();
@@ -35,7 +35,7 @@ pub(super) fn rules(value: &Value, namespaced: bool, problems: &mut Problems) {
 }
 
 /// How a ClusterRole is put together of others.
-pub(super) fn aggregation(value: &Value, problems: &mut Problems) {
+pub(super) fn aggregation(value: &Value, problems: &mut FieldErrors) {
     let rule = &value["aggregationRule"];
     if !rule.is_object() {
         return;
@@ -51,7 +51,7 @@ pub(super) fn aggregation(value: &Value, problems: &mut Problems) {
 }
 
 /// A RoleBinding or ClusterRoleBinding.
-pub(super) fn binding(value: &Value, namespaced: bool, problems: &mut Problems) {
+pub(super) fn binding(value: &Value, namespaced: bool, problems: &mut FieldErrors) {
     let role = &value["roleRef"];
     one_of("roleRef.apiGroup", text(role, "apiGroup"), &[GROUP], problems);
     let kinds: &[&str] = if namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] };
@@ -59,7 +59,7 @@ pub(super) fn binding(value: &Value, namespaced: bool, problems: &mut Problems) 
     match text(role, "name") {
         "" => problems.required("roleRef.name", ""),
         name => {
-            for why in crate::name::path_segment(name) {
+            for why in crate::validation::names::path_segment(name) {
                 problems.invalid_text("roleRef.name", name, &why);
             }
         }
@@ -69,7 +69,7 @@ pub(super) fn binding(value: &Value, namespaced: bool, problems: &mut Problems) 
     }
 }
 
-fn subject(subject: &Value, path: &str, namespaced: bool, problems: &mut Problems) {
+fn subject(subject: &Value, path: &str, namespaced: bool, problems: &mut FieldErrors) {
     let (kind, name, group) = (text(subject, "kind"), text(subject, "name"), text(subject, "apiGroup"));
     if name.is_empty() {
         problems.required(format!("{path}.name"), "");
@@ -77,7 +77,7 @@ fn subject(subject: &Value, path: &str, namespaced: bool, problems: &mut Problem
     match kind {
         "ServiceAccount" => {
             if !name.is_empty() {
-                for why in crate::name::subdomain(name) {
+                for why in crate::validation::names::subdomain(name) {
                     problems.invalid_text(format!("{path}.name"), name, &why);
                 }
             }
@@ -93,7 +93,7 @@ fn subject(subject: &Value, path: &str, namespaced: bool, problems: &mut Problem
 }
 
 /// What is bound stays: to bind another role is another binding.
-pub(super) fn binding_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn binding_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     if old["roleRef"] != new["roleRef"] {
         invalid_shown("roleRef", &go_role(&new["roleRef"]), "cannot change roleRef", problems);
     }

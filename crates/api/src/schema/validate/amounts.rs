@@ -1,8 +1,8 @@
 //! Names of resources and amounts of them: LimitRange, ResourceQuota, and what containers ask for. It counts nothing.
-use super::words::{IMMUTABLE, all, items, members, text, texts};
-use crate::field::Problems;
-use crate::name;
 use crate::quantity::{Quantity, thousandths};
+use crate::validation::checks::{IMMUTABLE, all, items, members, text, texts};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -52,8 +52,8 @@ const SCOPES: [&str; 7] = [
 const BEST_EFFORT: [&str; 1] = ["pods"];
 
 /// A name of a resource that a container can ask for.
-pub(super) fn container_resource(own: &str, path: &str, problems: &mut Problems) {
-    all(path, own, name::qualified(own), problems);
+pub(crate) fn container_resource(own: &str, path: &str, problems: &mut FieldErrors) {
+    all(path, own, names::qualified(own), problems);
     if own.contains('/') {
         if !own.contains("kubernetes.io/") && format!("requests.{own}").len() > 253 {
             problems.invalid_text(path, own, "doesn't follow extended resource name standard");
@@ -70,7 +70,7 @@ pub(super) fn container_resource(own: &str, path: &str, problems: &mut Problems)
 }
 
 /// An amount: none that is owed, and whole where halves mean nothing.
-pub(super) fn amount(resource: &str, amount: &Value, path: &str, problems: &mut Problems) {
+pub(crate) fn amount(resource: &str, amount: &Value, path: &str, problems: &mut FieldErrors) {
     let amount = amount.as_str().unwrap_or_default();
     if Quantity::parse(amount).is_ok_and(|amount| amount.is_negative()) {
         problems.invalid_text(path, amount, NOT_NEGATIVE);
@@ -82,7 +82,7 @@ pub(super) fn amount(resource: &str, amount: &Value, path: &str, problems: &mut 
     }
 }
 
-pub(super) fn quota(spec: &Value, problems: &mut Problems) {
+pub(crate) fn quota(spec: &Value, problems: &mut FieldErrors) {
     for (resource, found) in members(spec, "hard") {
         let path = format!("spec.hard[{resource}]");
         quota_name(resource, &path, problems);
@@ -93,7 +93,7 @@ pub(super) fn quota(spec: &Value, problems: &mut Problems) {
 }
 
 /// The amounts that a controller wrote.
-pub(super) fn quota_status(status: &Value, problems: &mut Problems) {
+pub(crate) fn quota_status(status: &Value, problems: &mut FieldErrors) {
     for list in ["hard", "used"] {
         for (resource, found) in members(status, list) {
             let path = format!("status.{list}[{resource}]");
@@ -103,8 +103,8 @@ pub(super) fn quota_status(status: &Value, problems: &mut Problems) {
     }
 }
 
-fn quota_name(own: &str, path: &str, problems: &mut Problems) {
-    let whys = name::qualified(own);
+fn quota_name(own: &str, path: &str, problems: &mut FieldErrors) {
+    let whys = names::qualified(own);
     let known = own.contains('/')
         || QUOTA_NAMES.contains(&own)
         || own == "services.loadbalancers"
@@ -116,7 +116,7 @@ fn quota_name(own: &str, path: &str, problems: &mut Problems) {
     }
 }
 
-fn scopes(spec: &Value, problems: &mut Problems) {
+fn scopes(spec: &Value, problems: &mut FieldErrors) {
     let (field, scopes) = ("spec.scopes", texts(spec, "scopes"));
     let shown = &spec["scopes"];
     for scope in &scopes {
@@ -137,7 +137,7 @@ fn scopes(spec: &Value, problems: &mut Problems) {
     }
 }
 
-fn selector(selector: &Value, problems: &mut Problems) {
+fn selector(selector: &Value, problems: &mut FieldErrors) {
     for (at, expression) in items(selector, "matchExpressions").iter().enumerate() {
         let path = format!("spec.scopeSelector.matchExpressions[{at}]");
         let (scope, values) = (text(expression, "scopeName"), items(expression, "values"));
@@ -161,18 +161,18 @@ fn selector(selector: &Value, problems: &mut Problems) {
 }
 
 /// What a quota is for stays.
-pub(super) fn quota_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(crate) fn quota_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let set = |spec: &Value| texts(spec, "scopes").into_iter().map(str::to_owned).collect::<BTreeSet<_>>();
     if set(old) != set(new) {
         problems.invalid("spec.scopes", &new["scopes"], IMMUTABLE);
     }
 }
 
-pub(super) fn limit_range(spec: &Value, problems: &mut Problems) {
+pub(crate) fn limit_range(spec: &Value, problems: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (at, limit) in items(spec, "limits").iter().enumerate() {
         let (path, kind) = (format!("spec.limits[{at}]"), text(limit, "type"));
-        let whys = name::qualified(kind);
+        let whys = names::qualified(kind);
         let good = whys.is_empty();
         all(&format!("{path}.type"), kind, whys, problems);
         if good && !kind.contains('/') && !matches!(kind, "Pod" | "Container" | "PersistentVolumeClaim") {
@@ -187,7 +187,7 @@ pub(super) fn limit_range(spec: &Value, problems: &mut Problems) {
     }
 }
 
-fn names(limit: &Value, kind: &str, path: &str, problems: &mut Problems) {
+fn names(limit: &Value, kind: &str, path: &str, problems: &mut FieldErrors) {
     for list in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
         if kind == "Pod" && matches!(list, "default" | "defaultRequest") {
             if members(limit, list).next().is_some() {
@@ -200,7 +200,7 @@ fn names(limit: &Value, kind: &str, path: &str, problems: &mut Problems) {
             if matches!(kind, "Pod" | "Container") {
                 container_resource(resource, &path, problems);
             } else {
-                all(&path, resource, name::qualified(resource), problems);
+                all(&path, resource, names::qualified(resource), problems);
             }
         }
     }
@@ -211,7 +211,7 @@ fn names(limit: &Value, kind: &str, path: &str, problems: &mut Problems) {
 }
 
 /// The least is not above the most, and what is given unasked is between them.
-fn order(limit: &Value, path: &str, problems: &mut Problems) {
+fn order(limit: &Value, path: &str, problems: &mut FieldErrors) {
     let lists = ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"];
     let resources: BTreeSet<&str> =
         lists.iter().flat_map(|list| members(limit, list)).map(|(resource, _)| resource).collect();

@@ -1,10 +1,13 @@
 //! Workloads that end: Job, CronJob. It knows no time: when a schedule is due is its controller's to say.
-use super::words::{all, go_map, go_selector, immutable, invalid_shown, not_negative, number, one_of, text};
-use super::{job_policy, pod};
-use crate::field::Problems;
-use crate::name;
-use crate::schedule::{self, Schedule};
-use crate::selector::Labels;
+use crate::kinds::batch::cron_job::schedule::{self, CronSchedule};
+use crate::kinds::batch::job::policies;
+use crate::kinds::core::pod::validation;
+use crate::selector::LabelSelector;
+use crate::validation::checks::{
+    all, go_map, go_selector, immutable, invalid_shown, not_negative, number, one_of, text,
+};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::names;
 use serde_json::Value;
 
 /// Pods at once, and failed indexes that are told, of a Job whose pods have indexes.
@@ -19,7 +22,7 @@ const MAY_MOVE: [&str; 3] = ["nodeSelector", "tolerations", "schedulingGates"];
 const CRON_NAME_BYTES_MAX: usize = 52;
 
 /// The spec of a Job, or of a CronJob's jobs, at `path`.
-pub(super) fn job(spec: &Value, path: &str, problems: &mut Problems) {
+pub(super) fn job(spec: &Value, path: &str, problems: &mut FieldErrors) {
     let counts = [
         "parallelism",
         "completions",
@@ -33,10 +36,10 @@ pub(super) fn job(spec: &Value, path: &str, problems: &mut Problems) {
     if spec["maxFailedIndexes"].is_number() && spec["backoffLimitPerIndex"].is_null() {
         problems.required(format!("{path}.backoffLimitPerIndex"), "when maxFailedIndexes is specified");
     }
-    job_policy::manager(spec, path, problems);
+    policies::manager(spec, path, problems);
     mode(spec, path, problems);
-    job_policy::policies(spec, path, problems);
-    pod::template(&spec["template"], &format!("{path}.template"), problems);
+    policies::policies(spec, path, problems);
+    validation::template(&spec["template"], &format!("{path}.template"), problems);
     let (field, policy) =
         (format!("{path}.template.spec.restartPolicy"), text(&spec["template"]["spec"], "restartPolicy"));
     if matches!(policy, "Always" | "") {
@@ -50,7 +53,7 @@ pub(super) fn job(spec: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// What depends on whether each of its pods has an index.
-fn mode(spec: &Value, path: &str, problems: &mut Problems) {
+fn mode(spec: &Value, path: &str, problems: &mut FieldErrors) {
     let mode = text(spec, "completionMode");
     if !mode.is_empty() {
         one_of(&format!("{path}.completionMode"), mode, &["NonIndexed", "Indexed"], problems);
@@ -66,7 +69,7 @@ fn mode(spec: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn indexed(spec: &Value, path: &str, problems: &mut Problems) {
+fn indexed(spec: &Value, path: &str, problems: &mut FieldErrors) {
     let completions = spec["completions"].as_i64();
     if completions.is_none() {
         problems.required(format!("{path}.completions"), "when completion mode is Indexed");
@@ -96,12 +99,12 @@ fn indexed(spec: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// Its pods' names are host names. Its selector is made for it, unless it says that it brings its own.
-pub(super) fn new_job(value: &Value, problems: &mut Problems) {
+pub(super) fn new_job(value: &Value, problems: &mut FieldErrors) {
     let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
     let completions = number(spec, "completions");
     if text(spec, "completionMode") == "Indexed" && completions > 0 {
         let host = format!("{own}-{}", completions - 1);
-        if !name::label(&host).is_empty() {
+        if !names::label(&host).is_empty() {
             let why = format!("will not able to create pod with invalid DNS label: {host}");
             problems.invalid_text("metadata.name", own, &why);
         }
@@ -118,13 +121,13 @@ pub(super) fn new_job(value: &Value, problems: &mut Problems) {
         return;
     }
     let labels = &spec["template"]["metadata"]["labels"];
-    if !Labels::of(selector).is_ok_and(|selector| selector.matches_map(labels)) {
+    if !LabelSelector::of(selector).is_ok_and(|selector| selector.matches_map(labels)) {
         let why = "`selector` does not match template `labels`";
         invalid_shown("spec.template.metadata.labels", &go_map(labels), why, problems);
     }
 }
 
-pub(super) fn job_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn job_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     if text(new, "completionMode") != "Indexed" {
         immutable(&old["completions"], &new["completions"], "spec.completions", problems);
     } else if old["completions"] != new["completions"]
@@ -168,7 +171,7 @@ fn fixed(template: &Value) -> Value {
     template
 }
 
-pub(super) fn cron_job(spec: &Value, problems: &mut Problems) {
+pub(super) fn cron_job(spec: &Value, problems: &mut FieldErrors) {
     when(spec, problems);
     not_negative(spec, "spec", &["startingDeadlineSeconds"], problems);
     let policies = ["Allow", "Forbid", "Replace"];
@@ -186,7 +189,7 @@ pub(super) fn cron_job(spec: &Value, problems: &mut Problems) {
 }
 
 /// What cron would not read.
-fn when(spec: &Value, problems: &mut Problems) {
+fn when(spec: &Value, problems: &mut FieldErrors) {
     let (own, zone) = (text(spec, "schedule"), spec["timeZone"].as_str());
     if own.is_empty() {
         problems.required("spec.schedule", "");
@@ -196,13 +199,13 @@ fn when(spec: &Value, problems: &mut Problems) {
             None => "cannot use TZ or CRON_TZ in schedule, use timeZone field instead",
         };
         problems.invalid_text("spec.schedule", own, why);
-    } else if let Err(why) = Schedule::parse(own) {
+    } else if let Err(why) = CronSchedule::parse(own) {
         problems.invalid_text("spec.schedule", own, &why);
     }
 }
 
 /// A zone that is none.
-fn zone(spec: &Value, problems: &mut Problems) {
+fn zone(spec: &Value, problems: &mut FieldErrors) {
     let (Some(zone), field) = (spec["timeZone"].as_str(), "spec.timeZone") else { return };
     let file = |part: &str| {
         let spelt = part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_+".contains(&byte));
@@ -222,16 +225,16 @@ fn zone(spec: &Value, problems: &mut Problems) {
 }
 
 /// Only a zone that is new is judged.
-pub(super) fn cron_job_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn cron_job_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     if old["timeZone"] != new["timeZone"] {
         zone(new, problems);
     }
 }
 
-pub(super) fn new_cron_job(value: &Value, problems: &mut Problems) {
+pub(super) fn new_cron_job(value: &Value, problems: &mut FieldErrors) {
     zone(&value["spec"], problems);
     let own = text(&value["metadata"], "name");
-    if own.len() > CRON_NAME_BYTES_MAX && name::subdomain(own).is_empty() {
+    if own.len() > CRON_NAME_BYTES_MAX && names::subdomain(own).is_empty() {
         let why = format!("must be no more than {CRON_NAME_BYTES_MAX} characters");
         all("metadata.name", own, vec![why], problems);
     }
@@ -273,7 +276,7 @@ mod tests {
             (json!({"schedule": "* * * * *", "timeZone": ""}), "must be nil or non-empty string"),
         ];
         for (spec, want) in table {
-            let mut problems = Problems::default();
+            let mut problems = FieldErrors::default();
             when(&spec, &mut problems);
             zone(&spec, &mut problems);
             let told: Vec<String> =

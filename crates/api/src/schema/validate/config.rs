@@ -1,26 +1,26 @@
 //! ConfigMap, Secret, Lease: what is kept for others to read. It never reads what a value means.
-use super::words::{all, immutable, members, number, text};
-use crate::base64;
-use crate::field::Problems;
-use crate::name;
+use crate::format::base64;
+use crate::validation::checks::{all, immutable, members, number, text};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::names;
 use serde_json::Value;
 
 /// Bytes of all values of one ConfigMap or Secret.
 const DATA_BYTES_MAX: usize = 1024 * 1024;
 const FROZEN: &str = "field is immutable when `immutable` is set";
 
-pub(super) fn config_map(value: &Value, problems: &mut Problems) {
+pub(super) fn config_map(value: &Value, problems: &mut FieldErrors) {
     let mut bytes = 0;
     for (key, data) in members(value, "data") {
         let path = format!("data[{key}]");
-        all(&path, key, name::config_key(key), problems);
+        all(&path, key, names::config_key(key), problems);
         if value["binaryData"].get(key).is_some() {
             problems.invalid_text(path, key, "duplicate of key present in binaryData");
         }
         bytes += data.as_str().map_or(0, str::len);
     }
     for (key, data) in members(value, "binaryData") {
-        all(&format!("binaryData[{key}]"), key, name::config_key(key), problems);
+        all(&format!("binaryData[{key}]"), key, names::config_key(key), problems);
         bytes += decoded(data);
     }
     if bytes > DATA_BYTES_MAX {
@@ -34,10 +34,10 @@ fn decoded(data: &Value) -> usize {
     text.len() / 4 * 3 - text.bytes().rev().take_while(|byte| *byte == b'=').count().min(text.len() / 4 * 3)
 }
 
-pub(super) fn secret(value: &Value, problems: &mut Problems) {
+pub(super) fn secret(value: &Value, problems: &mut FieldErrors) {
     let mut bytes = 0;
     for (key, data) in members(value, "data") {
-        all(&format!("data[{key}]"), key, name::config_key(key), problems);
+        all(&format!("data[{key}]"), key, names::config_key(key), problems);
         bytes += decoded(data);
     }
     if bytes > DATA_BYTES_MAX {
@@ -70,16 +70,16 @@ pub(super) fn secret(value: &Value, problems: &mut Problems) {
     }
 }
 
-pub(super) fn config_map_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn config_map_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     frozen(old, new, &["data", "binaryData"], problems);
 }
 
-pub(super) fn secret_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn secret_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     immutable(&old["type"], &new["type"], "type", problems);
     frozen(old, new, &["data"], problems);
 }
 
-fn frozen(old: &Value, new: &Value, members: &[&str], problems: &mut Problems) {
+fn frozen(old: &Value, new: &Value, members: &[&str], problems: &mut FieldErrors) {
     if old["immutable"] != true {
         return;
     }
@@ -91,7 +91,7 @@ fn frozen(old: &Value, new: &Value, members: &[&str], problems: &mut Problems) {
     }
 }
 
-pub(super) fn lease(spec: &Value, problems: &mut Problems) {
+pub(super) fn lease(spec: &Value, problems: &mut FieldErrors) {
     let seconds = &spec["leaseDurationSeconds"];
     if seconds.as_i64().is_some_and(|seconds| seconds <= 0) {
         problems.invalid("spec.leaseDurationSeconds", seconds, "must be greater than 0");

@@ -1,12 +1,13 @@
 //! What storage drivers say and are told (storage.k8s.io): drivers, nodes, capacities, attachments, classes. It attaches nothing.
-use super::words::{
+use crate::kinds::core::pod::volumes;
+use crate::quantity::Quantity;
+use crate::validation::checks::{
     IMMUTABLE, all, at, demanded, driver_name, immutable, items, known, members, named, not_negative, number, one_of,
     text, texts,
 };
-use super::{labels, volume_source};
-use crate::field::Problems;
-use crate::name;
-use crate::quantity::Quantity;
+use crate::validation::invalid::FieldErrors;
+use crate::validation::labels;
+use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ const PARAMETERS_MAX: usize = 512;
 const PARAMETERS_BYTES_MAX: usize = 256 * 1024;
 const NODE_ID_BYTES_MAX: usize = 256;
 
-pub(super) fn class(value: &Value, problems: &mut Problems) {
+pub(super) fn class(value: &Value, problems: &mut FieldErrors) {
     provisioner(value, "provisioner", problems);
     parameters(value, true, problems);
     known(value, "reclaimPolicy", "", &["Delete", "Retain"], problems);
@@ -34,7 +35,7 @@ pub(super) fn class(value: &Value, problems: &mut Problems) {
                     problems.duplicate(format!("{path}.values[{place}]"), &value.into());
                 }
             }
-            all(&at(&path, "key"), key, name::qualified(key), problems);
+            all(&at(&path, "key"), key, names::qualified(key), problems);
             if !seen.insert(key) {
                 problems.duplicate(at(&path, "key"), &key.into());
             }
@@ -42,14 +43,14 @@ pub(super) fn class(value: &Value, problems: &mut Problems) {
     }
 }
 
-fn provisioner(value: &Value, member: &str, problems: &mut Problems) {
+fn provisioner(value: &Value, member: &str, problems: &mut FieldErrors) {
     let own = demanded(value, member, "", problems).to_lowercase();
     if !own.is_empty() {
-        all(member, &own, name::qualified(&own), problems);
+        all(member, &own, names::qualified(&own), problems);
     }
 }
 
-fn parameters(value: &Value, may_lack: bool, problems: &mut Problems) {
+fn parameters(value: &Value, may_lack: bool, problems: &mut FieldErrors) {
     let field = "parameters";
     let count = members(value, field).count();
     if count > PARAMETERS_MAX {
@@ -69,28 +70,28 @@ fn parameters(value: &Value, may_lack: bool, problems: &mut Problems) {
     }
 }
 
-pub(super) fn class_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn class_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     kept(old, new, &["parameters", "provisioner", "reclaimPolicy"], problems);
     immutable(&old["volumeBindingMode"], &new["volumeBindingMode"], "volumeBindingMode", problems);
 }
 
-fn kept(old: &Value, new: &Value, members: &[&str], problems: &mut Problems) {
+fn kept(old: &Value, new: &Value, members: &[&str], problems: &mut FieldErrors) {
     for member in members.iter().filter(|member| old[**member] != new[**member]) {
         problems.forbidden(*member, &format!("updates to {member} are forbidden."));
     }
 }
 
 /// A VolumeAttributesClass.
-pub(super) fn attributes(value: &Value, problems: &mut Problems) {
+pub(super) fn attributes(value: &Value, problems: &mut FieldErrors) {
     provisioner(value, "driverName", problems);
     parameters(value, false, problems);
 }
 
-pub(super) fn attributes_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn attributes_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     kept(old, new, &["driverName", "parameters"], problems);
 }
 
-pub(super) fn driver(spec: &Value, problems: &mut Problems) {
+pub(super) fn driver(spec: &Value, problems: &mut FieldErrors) {
     known(spec, "fsGroupPolicy", "spec", &["File", "None", "ReadWriteOnceWithFSType"], problems);
     let mut seen = BTreeSet::new();
     for (place, request) in items(spec, "tokenRequests").iter().enumerate() {
@@ -121,7 +122,7 @@ pub(super) fn driver(spec: &Value, problems: &mut Problems) {
     }
 }
 
-pub(super) fn driver_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn driver_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     // Kubernetes calls it so.
     immutable(&old["attachRequired"], &new["attachRequired"], "spec.attachedRequired", problems);
     let modes = "volumeLifecycleModes";
@@ -129,7 +130,7 @@ pub(super) fn driver_change(old: &Value, new: &Value, problems: &mut Problems) {
 }
 
 /// A CSINode: the drivers that a node has.
-pub(super) fn node(spec: &Value, problems: &mut Problems) {
+pub(super) fn node(spec: &Value, problems: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (place, driver) in items(spec, "drivers").iter().enumerate() {
         let (path, own) = (format!("spec.drivers[{place}]"), text(driver, "name"));
@@ -151,13 +152,13 @@ pub(super) fn node(spec: &Value, problems: &mut Problems) {
             if !keys.insert(key) {
                 problems.duplicate(path.as_str(), &key.into());
             }
-            all(&path, key, name::qualified(key), problems);
+            all(&path, key, names::qualified(key), problems);
         }
     }
 }
 
 /// A driver's entry stays as it is, but for how much it can attach.
-pub(super) fn node_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn node_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let bare = |driver: &Value| {
         let mut driver = driver.clone();
         if let Some(members) = driver.as_object_mut() {
@@ -172,25 +173,25 @@ pub(super) fn node_change(old: &Value, new: &Value, problems: &mut Problems) {
     }
 }
 
-pub(super) fn capacity(value: &Value, problems: &mut Problems) {
+pub(super) fn capacity(value: &Value, problems: &mut FieldErrors) {
     if value["nodeTopology"].is_object() {
         labels::selector(&value["nodeTopology"], "nodeTopology", problems);
     }
     let class = text(value, "storageClassName");
-    all("storageClassName", class, name::subdomain(class), problems);
+    all("storageClassName", class, names::subdomain(class), problems);
     let amount = text(value, "capacity");
     if Quantity::parse(amount).is_ok_and(|amount| amount.is_negative()) {
         problems.invalid_text("capacity", amount, "must be greater than or equal to 0");
     }
 }
 
-pub(super) fn capacity_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn capacity_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     for member in ["nodeTopology", "storageClassName"] {
         immutable(&old[member], &new[member], member, problems);
     }
 }
 
-pub(super) fn attachment(spec: &Value, problems: &mut Problems) {
+pub(super) fn attachment(spec: &Value, problems: &mut FieldErrors) {
     demanded(spec, "attacher", "spec", problems);
     let (source, path) = (&spec["source"], "spec.source");
     let (volume, inline) = (&source["persistentVolumeName"], &source["inlineVolumeSpec"]);
@@ -202,24 +203,24 @@ pub(super) fn attachment(spec: &Value, problems: &mut Problems) {
             problems.required(at(path, "persistentVolumeName"), "must specify non empty persistentVolumeName");
         }
         (false, true) => {}
-        (true, false) => volume_source::persistent(inline, &at(path, "inlineVolumeSpec"), problems),
+        (true, false) => volumes::persistent(inline, &at(path, "inlineVolumeSpec"), problems),
     }
     let node = text(spec, "nodeName");
-    all("spec.nodeName", node, name::subdomain(node), problems);
+    all("spec.nodeName", node, names::subdomain(node), problems);
 }
 
-pub(super) fn new_attachment(spec: &Value, problems: &mut Problems) {
+pub(super) fn new_attachment(spec: &Value, problems: &mut FieldErrors) {
     driver_name(text(spec, "attacher"), "spec.attacher", problems);
-    named(&spec["source"], "persistentVolumeName", "spec.source", name::subdomain, problems);
+    named(&spec["source"], "persistentVolumeName", "spec.source", names::subdomain, problems);
 }
 
-pub(super) fn attachment_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn attachment_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     if old != new {
         problems.invalid("spec", new, IMMUTABLE);
     }
 }
 
-pub(super) fn attachment_status(status: &Value, problems: &mut Problems) {
+pub(super) fn attachment_status(status: &Value, problems: &mut FieldErrors) {
     let bytes: usize = members(status, "attachmentMetadata")
         .map(|(key, value)| key.len() + value.as_str().unwrap_or_default().len())
         .sum();
@@ -236,18 +237,22 @@ pub(super) fn attachment_status(status: &Value, problems: &mut Problems) {
 }
 
 /// A RuntimeClass (node.k8s.io).
-pub(super) fn runtime(value: &Value, problems: &mut Problems) {
+pub(super) fn runtime(value: &Value, problems: &mut FieldErrors) {
     let handler = text(value, "handler");
-    all("handler", handler, name::label(handler), problems);
+    all("handler", handler, names::label(handler), problems);
     for (resource, amount) in members(&value["overhead"], "podFixed") {
         super::amounts::amount(resource, amount, &format!("overhead.podFixed[{resource}]"), problems);
     }
     labels::labels(&value["scheduling"], "nodeSelector", "scheduling.nodeSelector", problems);
     for (place, toleration) in items(&value["scheduling"], "tolerations").iter().enumerate() {
-        super::placement::toleration(toleration, &format!("scheduling.tolerations[{place}]"), problems);
+        crate::kinds::core::pod::affinity::toleration(
+            toleration,
+            &format!("scheduling.tolerations[{place}]"),
+            problems,
+        );
     }
 }
 
-pub(super) fn runtime_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn runtime_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     immutable(&old["handler"], &new["handler"], "handler", problems);
 }

@@ -1,12 +1,12 @@
 //! Devices (resource.k8s.io): classes, claims, their templates, slices. It allocates nothing and reads no CEL.
-use super::labels;
-use super::placement;
-use super::words::{
+use crate::kinds::core::pod::affinity;
+use crate::validation::checks::{
     IMMUTABLE, all, at, demanded, demanded_name, driver_name, immutable, invalid_shown, items, members, named, number,
     one_of, text, texts,
 };
-use crate::field::Problems;
-use crate::name;
+use crate::validation::invalid::FieldErrors;
+use crate::validation::labels;
+use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ const EXPRESSION_BYTES_MAX: usize = 10 * 1024;
 const USERS_MAX: usize = 256;
 const EXACTLY: &str = "exactly one of `exactly` or `firstAvailable` is required";
 
-pub(super) fn class(spec: &Value, problems: &mut Problems) {
+pub(super) fn class(spec: &Value, problems: &mut FieldErrors) {
     selectors(spec, "spec", problems);
     for (place, config) in within(spec, "config", "spec", LIST_MAX, problems) {
         opaque(config, &format!("spec.config[{place}]"), problems);
@@ -31,7 +31,7 @@ fn within<'a>(
     member: &str,
     path: &str,
     most: usize,
-    problems: &mut Problems,
+    problems: &mut FieldErrors,
 ) -> core::iter::Enumerate<core::slice::Iter<'a, Value>> {
     let list = items(value, member);
     if list.len() > most {
@@ -40,7 +40,7 @@ fn within<'a>(
     list.iter().enumerate()
 }
 
-fn selectors(value: &Value, path: &str, problems: &mut Problems) {
+fn selectors(value: &Value, path: &str, problems: &mut FieldErrors) {
     for (place, selector) in within(value, "selectors", path, LIST_MAX, problems) {
         let path = format!("{path}.selectors[{place}].cel");
         if selector["cel"].is_object() {
@@ -53,7 +53,7 @@ fn selectors(value: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn opaque(config: &Value, path: &str, problems: &mut Problems) {
+fn opaque(config: &Value, path: &str, problems: &mut FieldErrors) {
     let (opaque, path) = (&config["opaque"], at(path, "opaque"));
     if !opaque.is_object() {
         problems.required(path, "");
@@ -65,12 +65,12 @@ fn opaque(config: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn driver(value: &Value, path: &str, problems: &mut Problems) {
+fn driver(value: &Value, path: &str, problems: &mut FieldErrors) {
     let own = text(value, "driver");
     driver_name(own, &at(path, "driver"), problems);
 }
 
-pub(super) fn claim(spec: &Value, path: &str, problems: &mut Problems) {
+pub(super) fn claim(spec: &Value, path: &str, problems: &mut FieldErrors) {
     let (devices, path) = (&spec["devices"], at(path, "devices"));
     let mut names: BTreeSet<String> = BTreeSet::new();
     for request in items(devices, "requests") {
@@ -102,7 +102,7 @@ pub(super) fn claim(spec: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// The requests that something is about.
-fn meant(value: &Value, names: &BTreeSet<String>, path: &str, problems: &mut Problems) {
+fn meant(value: &Value, names: &BTreeSet<String>, path: &str, problems: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (place, own) in texts(value, "requests").into_iter().enumerate() {
         let path = format!("{path}.requests[{place}]");
@@ -117,8 +117,8 @@ fn meant(value: &Value, names: &BTreeSet<String>, path: &str, problems: &mut Pro
     }
 }
 
-fn request(request: &Value, path: &str, problems: &mut Problems) {
-    demanded_name(request, "name", path, name::label, problems);
+fn request(request: &Value, path: &str, problems: &mut FieldErrors) {
+    demanded_name(request, "name", path, names::label, problems);
     let (exact, others) = (&request["exactly"], items(request, "firstAvailable"));
     match (exact.is_object(), others.is_empty()) {
         (false, true) => problems.required(path, EXACTLY),
@@ -128,7 +128,7 @@ fn request(request: &Value, path: &str, problems: &mut Problems) {
             let mut seen = BTreeSet::new();
             for (place, other) in within(request, "firstAvailable", path, ALTERNATIVES_MAX, problems) {
                 let path = format!("{path}.firstAvailable[{place}]");
-                demanded_name(other, "name", &path, name::label, problems);
+                demanded_name(other, "name", &path, names::label, problems);
                 wanted(other, &path, problems);
                 if !seen.insert(text(other, "name")) {
                     problems.duplicate(at(&path, "name"), &text(other, "name").into());
@@ -139,8 +139,8 @@ fn request(request: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// Which devices, and how many.
-fn wanted(wanted: &Value, path: &str, problems: &mut Problems) {
-    demanded_name(wanted, "deviceClassName", path, name::subdomain, problems);
+fn wanted(wanted: &Value, path: &str, problems: &mut FieldErrors) {
+    demanded_name(wanted, "deviceClassName", path, names::subdomain, problems);
     selectors(wanted, path, problems);
     let (mode, count) = (text(wanted, "allocationMode"), number(wanted, "count"));
     match mode {
@@ -158,14 +158,14 @@ fn wanted(wanted: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn toleration(toleration: &Value, path: &str, problems: &mut Problems) {
-    named(toleration, "key", path, name::qualified, problems);
+fn toleration(toleration: &Value, path: &str, problems: &mut FieldErrors) {
+    named(toleration, "key", path, names::qualified, problems);
     let value = text(toleration, "value");
     match text(toleration, "operator") {
         "Exists" if !value.is_empty() => {
             problems.invalid_text(at(path, "value"), value, "must be empty for operator `Exists`");
         }
-        "Equal" => all(&at(path, "value"), value, name::label_value(value), problems),
+        "Equal" => all(&at(path, "value"), value, names::label_value(value), problems),
         "" => problems.required(at(path, "operator"), ""),
         other => one_of(&at(path, "operator"), other, &["Equal", "Exists"], problems),
     }
@@ -175,13 +175,13 @@ fn toleration(toleration: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// What is claimed stays as it was asked for.
-pub(super) fn claim_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn claim_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     if old != new {
         problems.invalid("spec", new, IMMUTABLE);
     }
 }
 
-pub(super) fn claim_status(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn claim_status(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let (before, after) = (&old["status"], &new["status"]);
     let (users, field) = (items(after, "reservedFor"), "status.reservedFor");
     if users.len() > USERS_MAX {
@@ -212,13 +212,13 @@ pub(super) fn claim_status(old: &Value, new: &Value, problems: &mut Problems) {
     }
 }
 
-pub(super) fn template(spec: &Value, problems: &mut Problems) {
+pub(super) fn template(spec: &Value, problems: &mut FieldErrors) {
     labels::labels(&spec["metadata"], "labels", "spec.metadata.labels", problems);
     labels::annotations(&spec["metadata"], "spec.metadata.annotations", problems);
     claim(&spec["spec"], "spec.spec", problems);
 }
 
-pub(super) fn slice(spec: &Value, problems: &mut Problems) {
+pub(super) fn slice(spec: &Value, problems: &mut FieldErrors) {
     let path = "spec";
     driver(spec, path, problems);
     pool(&spec["pool"], problems);
@@ -226,11 +226,11 @@ pub(super) fn slice(spec: &Value, problems: &mut Problems) {
     let node = text(spec, "nodeName");
     if !node.is_empty() {
         set.push("`nodeName`");
-        all("spec.nodeName", node, name::subdomain(node), problems);
+        all("spec.nodeName", node, names::subdomain(node), problems);
     }
     if spec["nodeSelector"].is_object() {
         set.push("`nodeSelector`");
-        placement::node_selector(&spec["nodeSelector"], "spec.nodeSelector", problems);
+        affinity::node_selector(&spec["nodeSelector"], "spec.nodeSelector", problems);
         let terms = &spec["nodeSelector"]["nodeSelectorTerms"];
         if items(&spec["nodeSelector"], "nodeSelectorTerms").len() != 1 {
             let why = "must have exactly one node selector term";
@@ -254,7 +254,7 @@ pub(super) fn slice(spec: &Value, problems: &mut Problems) {
     let mut seen = BTreeSet::new();
     for (place, device) in within(spec, "devices", path, DEVICES_MAX, problems) {
         let path = format!("spec.devices[{place}]");
-        demanded_name(device, "name", &path, name::label, problems);
+        demanded_name(device, "name", &path, names::label, problems);
         if !seen.insert(text(device, "name")) {
             problems.duplicate(at(&path, "name"), &text(device, "name").into());
         }
@@ -262,12 +262,12 @@ pub(super) fn slice(spec: &Value, problems: &mut Problems) {
     }
 }
 
-fn pool(pool: &Value, problems: &mut Problems) {
+fn pool(pool: &Value, problems: &mut FieldErrors) {
     let path = "spec.pool";
     let own = demanded(pool, "name", path, problems);
     if !own.is_empty() {
         for part in own.split('/') {
-            all("spec.pool.name", part, name::subdomain(part), problems);
+            all("spec.pool.name", part, names::subdomain(part), problems);
         }
     }
     let (count, generation) = (number(pool, "resourceSliceCount"), number(pool, "generation"));
@@ -280,7 +280,7 @@ fn pool(pool: &Value, problems: &mut Problems) {
     }
 }
 
-fn attributes(device: &Value, path: &str, problems: &mut Problems) {
+fn attributes(device: &Value, path: &str, problems: &mut FieldErrors) {
     for (key, attribute) in members(device, "attributes") {
         let path = format!("{path}.attributes[{key}]");
         match attribute.as_object().map_or(0, serde_json::Map::len) {
@@ -296,7 +296,7 @@ fn attributes(device: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-pub(super) fn slice_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn slice_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     immutable(&old["pool"]["name"], &new["pool"]["name"], "spec.pool.name", problems);
     for member in ["driver", "nodeName"] {
         immutable(&old[member], &new[member], &at("spec", member), problems);

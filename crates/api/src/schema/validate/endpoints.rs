@@ -1,8 +1,8 @@
 //! Endpoints and EndpointSlice. It never asks whether anybody answers there.
-use super::words::{all, demanded, immutable, items, named, number, one_of, port_number, text, texts};
-use super::{address, labels};
-use crate::field::Problems;
-use crate::name;
+use crate::validation::checks::{all, demanded, immutable, items, named, number, one_of, port_number, text, texts};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::names;
+use crate::validation::{ip, labels};
 use core::net::IpAddr;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ const PORTS_MAX: usize = 20_000;
 const TOPOLOGY_MAX: usize = 16;
 const HINTS_MAX: usize = 8;
 
-pub(super) fn endpoints(value: &Value, problems: &mut Problems) {
+pub(super) fn endpoints(value: &Value, problems: &mut FieldErrors) {
     for (at, subset) in items(value, "subsets").iter().enumerate() {
         let path = format!("subsets[{at}]");
         let lists = ["addresses", "notReadyAddresses"];
@@ -24,10 +24,10 @@ pub(super) fn endpoints(value: &Value, problems: &mut Problems) {
         for list in lists {
             for (at, endpoint) in items(subset, list).iter().enumerate() {
                 let (path, ip) = (format!("{path}.{list}[{at}]"), text(endpoint, "ip"));
-                address::lenient(ip, &format!("{path}.ip"), problems);
-                named(endpoint, "hostname", &path, name::label, problems);
-                named(endpoint, "nodeName", &path, name::subdomain, problems);
-                address::no_special(ip, &format!("{path}.ip"), problems);
+                ip::lenient(ip, &format!("{path}.ip"), problems);
+                named(endpoint, "hostname", &path, names::label, problems);
+                named(endpoint, "nodeName", &path, names::subdomain, problems);
+                ip::no_special(ip, &format!("{path}.ip"), problems);
             }
         }
         let ports = items(subset, "ports");
@@ -36,18 +36,18 @@ pub(super) fn endpoints(value: &Value, problems: &mut Problems) {
             if ports.len() > 1 {
                 demanded(port, "name", &path, problems);
             }
-            named(port, "name", &path, name::label, problems);
+            named(port, "name", &path, names::label, problems);
             port_number(&port["port"], format!("{path}.port"), problems);
             let protocol = demanded(port, "protocol", &path, problems);
             if !protocol.is_empty() {
                 one_of(&format!("{path}.protocol"), protocol, &PROTOCOLS, problems);
             }
-            named(port, "appProtocol", &path, name::qualified, problems);
+            named(port, "appProtocol", &path, names::qualified, problems);
         }
     }
 }
 
-pub(super) fn slice(value: &Value, problems: &mut Problems) {
+pub(super) fn slice(value: &Value, problems: &mut FieldErrors) {
     let kind = demanded(value, "addressType", "", problems);
     if !kind.is_empty() {
         one_of("addressType", kind, &["FQDN", "IPv4", "IPv6"], problems);
@@ -63,7 +63,7 @@ pub(super) fn slice(value: &Value, problems: &mut Problems) {
     ports(value, problems);
 }
 
-fn endpoint(endpoint: &Value, kind: &str, path: &str, problems: &mut Problems) {
+fn endpoint(endpoint: &Value, kind: &str, path: &str, problems: &mut FieldErrors) {
     let addresses = texts(endpoint, "addresses");
     let field = format!("{path}.addresses");
     if addresses.is_empty() {
@@ -74,19 +74,19 @@ fn endpoint(endpoint: &Value, kind: &str, path: &str, problems: &mut Problems) {
     for (at, address) in addresses.into_iter().enumerate() {
         self::address(address, kind, &format!("{field}[{at}]"), problems);
     }
-    named(endpoint, "nodeName", path, name::subdomain, problems);
+    named(endpoint, "nodeName", path, names::subdomain, problems);
     let topology = endpoint["deprecatedTopology"].as_object().map_or(0, serde_json::Map::len);
     if topology > TOPOLOGY_MAX {
         problems.too_many(format!("{path}.deprecatedTopology"), topology as u64, TOPOLOGY_MAX as u64);
     }
     labels::labels(endpoint, "deprecatedTopology", &format!("{path}.deprecatedTopology"), problems);
-    named(endpoint, "hostname", path, name::label, problems);
+    named(endpoint, "hostname", path, names::label, problems);
     for list in ["forZones", "forNodes"] {
         hints(&endpoint["hints"], list, &format!("{path}.hints.{list}"), problems);
     }
 }
 
-fn hints(hints: &Value, list: &str, path: &str, problems: &mut Problems) {
+fn hints(hints: &Value, list: &str, path: &str, problems: &mut FieldErrors) {
     let hints = items(hints, list);
     if hints.len() > HINTS_MAX {
         problems.too_many(path, hints.len() as u64, HINTS_MAX as u64);
@@ -98,15 +98,15 @@ fn hints(hints: &Value, list: &str, path: &str, problems: &mut Problems) {
         if !seen.insert(own) {
             problems.duplicate(path.as_str(), &own.into());
         }
-        let whys = if list == "forZones" { name::label_value(own) } else { name::subdomain(own) };
+        let whys = if list == "forZones" { names::label_value(own) } else { names::subdomain(own) };
         all(&path, own, whys, problems);
     }
 }
 
-fn address(text: &str, kind: &str, path: &str, problems: &mut Problems) {
-    let found = address::ip(text);
+fn address(text: &str, kind: &str, path: &str, problems: &mut FieldErrors) {
+    let found = ip::ip(text);
     match kind {
-        "IPv4" | "IPv6" if found.is_none() => problems.invalid_text(path, text, address::NO_IP),
+        "IPv4" | "IPv6" if found.is_none() => problems.invalid_text(path, text, ip::NO_IP),
         "IPv4" if !matches!(found, Some(IpAddr::V4(_))) => {
             problems.invalid_text(path, text, "must be an IPv4 address");
         }
@@ -117,17 +117,17 @@ fn address(text: &str, kind: &str, path: &str, problems: &mut Problems) {
         _ => {}
     }
     if matches!(kind, "IPv4" | "IPv6") {
-        address::no_special(text, path, problems);
+        ip::no_special(text, path, problems);
     }
 }
 
-fn domain(text: &str, path: &str, problems: &mut Problems) {
+fn domain(text: &str, path: &str, problems: &mut FieldErrors) {
     if text.is_empty() {
         problems.required(path, "");
         return;
     }
     let text = text.strip_suffix('.').unwrap_or(text);
-    let whys = name::subdomain(text);
+    let whys = names::subdomain(text);
     let good = whys.is_empty();
     all(path, text, whys, problems);
     if good && !text.contains('.') {
@@ -135,7 +135,7 @@ fn domain(text: &str, path: &str, problems: &mut Problems) {
     }
 }
 
-fn ports(value: &Value, problems: &mut Problems) {
+fn ports(value: &Value, problems: &mut FieldErrors) {
     let ports = items(value, "ports");
     if ports.len() > PORTS_MAX {
         problems.too_many("ports", ports.len() as u64, PORTS_MAX as u64);
@@ -144,7 +144,7 @@ fn ports(value: &Value, problems: &mut Problems) {
     let mut seen = BTreeSet::new();
     for (at, port) in ports.iter().enumerate() {
         let (path, own) = (format!("ports[{at}]"), text(port, "name"));
-        named(port, "name", &path, name::label, problems);
+        named(port, "name", &path, names::label, problems);
         if !seen.insert(own) {
             problems.duplicate(format!("{path}.name"), &own.into());
         }
@@ -155,10 +155,10 @@ fn ports(value: &Value, problems: &mut Problems) {
         if number(port, "port") != 0 {
             port_number(&port["port"], format!("{path}.port"), problems);
         }
-        named(port, "appProtocol", &path, name::qualified, problems);
+        named(port, "appProtocol", &path, names::qualified, problems);
     }
 }
 
-pub(super) fn slice_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn slice_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     immutable(&old["addressType"], &new["addressType"], "addressType", problems);
 }

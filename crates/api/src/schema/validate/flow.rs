@@ -1,7 +1,7 @@
 //! FlowSchema and PriorityLevelConfiguration. It queues nothing.
-use super::words::{all, at, demanded, items, number, one_of, text, texts};
-use crate::field::Problems;
-use crate::name;
+use crate::validation::checks::{all, at, demanded, items, number, one_of, text, texts};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ const QUEUES_MAX: i64 = 10_000_000;
 const HASH_BITS_MAX: u32 = 60;
 const VERBS: [&str; 9] = ["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
 
-pub(super) fn schema(value: &Value, problems: &mut Problems) {
+pub(super) fn schema(value: &Value, problems: &mut FieldErrors) {
     let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
     let (field, precedence) = ("spec.matchingPrecedence", number(spec, "matchingPrecedence"));
     if precedence <= 0 {
@@ -31,14 +31,14 @@ pub(super) fn schema(value: &Value, problems: &mut Problems) {
     let level = &spec["priorityLevelConfiguration"];
     match text(level, "name") {
         "" => problems.required("spec.priorityLevelConfiguration.name", "must reference a priority level"),
-        own => all("spec.priorityLevelConfiguration.name", own, name::subdomain(own), problems),
+        own => all("spec.priorityLevelConfiguration.name", own, names::subdomain(own), problems),
     }
     for (place, rule) in items(spec, "rules").iter().enumerate() {
         self::rule(rule, &format!("spec.rules[{place}]"), problems);
     }
 }
 
-fn rule(rule: &Value, path: &str, problems: &mut Problems) {
+fn rule(rule: &Value, path: &str, problems: &mut FieldErrors) {
     if items(rule, "subjects").is_empty() {
         problems.required(at(path, "subjects"), "subjects must contain at least one value");
     }
@@ -63,7 +63,7 @@ fn rule(rule: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn subject(subject: &Value, path: &str, problems: &mut Problems) {
+fn subject(subject: &Value, path: &str, problems: &mut FieldErrors) {
     let kinds = [("ServiceAccount", "serviceAccount"), ("User", "user"), ("Group", "group")];
     let kind = text(subject, "kind");
     let Some((_, own)) = kinds.iter().find(|(known, _)| *known == kind) else {
@@ -76,13 +76,13 @@ fn subject(subject: &Value, path: &str, problems: &mut Problems) {
     } else if kind == "ServiceAccount" {
         let account = demanded(&subject[*own], "name", &path_of(own), problems);
         if !account.is_empty() && account != "*" {
-            all(&format!("{path}.{own}.name"), account, name::subdomain(account), problems);
+            all(&format!("{path}.{own}.name"), account, names::subdomain(account), problems);
         }
         match text(&subject[*own], "namespace") {
             "" => {
                 problems.required(format!("{path}.{own}.namespace"), "must specify namespace for service account");
             }
-            space => all(&format!("{path}.{own}.namespace"), space, name::label(space), problems),
+            space => all(&format!("{path}.{own}.namespace"), space, names::label(space), problems),
         }
     } else {
         demanded(&subject[*own], "name", &path_of(own), problems);
@@ -95,7 +95,7 @@ fn subject(subject: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn verbs(rule: &Value, path: &str, problems: &mut Problems) {
+fn verbs(rule: &Value, path: &str, problems: &mut FieldErrors) {
     let (field, verbs) = (at(path, "verbs"), texts(rule, "verbs"));
     if verbs.is_empty() {
         problems.required(field, "verbs must contain at least one value");
@@ -108,7 +108,7 @@ fn verbs(rule: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn listed(rule: &Value, member: &str, path: &str, [missing, others]: [&str; 2], problems: &mut Problems) {
+fn listed(rule: &Value, member: &str, path: &str, [missing, others]: [&str; 2], problems: &mut FieldErrors) {
     let list = texts(rule, member);
     if list.is_empty() {
         problems.required(at(path, member), missing);
@@ -118,7 +118,7 @@ fn listed(rule: &Value, member: &str, path: &str, [missing, others]: [&str; 2], 
     }
 }
 
-fn namespaces(rule: &Value, path: &str, problems: &mut Problems) {
+fn namespaces(rule: &Value, path: &str, problems: &mut FieldErrors) {
     let (field, list) = (at(path, "namespaces"), texts(rule, "namespaces"));
     if list.is_empty() && rule["clusterScope"] != true {
         let why = "resource rules that are not cluster scoped must supply at least one namespace";
@@ -130,7 +130,7 @@ fn namespaces(rule: &Value, path: &str, problems: &mut Problems) {
         }
     } else {
         for (place, own) in list.into_iter().enumerate() {
-            for why in name::label(own) {
+            for why in names::label(own) {
                 let why = format!("each member of this list must be '*' or a DNS-1123 label; {why}");
                 problems.invalid_text(format!("{field}[{place}]"), own, &why);
             }
@@ -138,7 +138,7 @@ fn namespaces(rule: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn urls(rule: &Value, path: &str, problems: &mut Problems) {
+fn urls(rule: &Value, path: &str, problems: &mut FieldErrors) {
     let (field, list) = (at(path, "nonResourceURLs"), texts(rule, "nonResourceURLs"));
     if list.is_empty() {
         problems.required(field, "nonResourceURLs must contain at least one value");
@@ -164,7 +164,7 @@ fn urls(rule: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-pub(super) fn level(value: &Value, problems: &mut Problems) {
+pub(super) fn level(value: &Value, problems: &mut FieldErrors) {
     let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
     let kind = text(spec, "type");
     if (own == "exempt") != (kind == "Exempt") {
@@ -192,7 +192,7 @@ pub(super) fn level(value: &Value, problems: &mut Problems) {
     }
 }
 
-fn shares(value: &Value, path: &str, problems: &mut Problems) {
+fn shares(value: &Value, path: &str, problems: &mut FieldErrors) {
     let own = number(value, "nominalConcurrencyShares");
     if own < 0 {
         problems.invalid(at(path, "nominalConcurrencyShares"), &own.into(), "must be a non-negative integer");
@@ -203,7 +203,7 @@ fn shares(value: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn limited(limited: &Value, problems: &mut Problems) {
+fn limited(limited: &Value, problems: &mut FieldErrors) {
     let path = "spec.limited";
     shares(limited, path, problems);
     let borrowed = number(limited, "borrowingLimitPercent");
@@ -228,7 +228,7 @@ fn limited(limited: &Value, problems: &mut Problems) {
     }
 }
 
-fn queues(queuing: &Value, path: &str, problems: &mut Problems) {
+fn queues(queuing: &Value, path: &str, problems: &mut FieldErrors) {
     let of = |member: &str| number(queuing, member);
     let (length, queues, hand) = (of("queueLengthLimit"), of("queues"), of("handSize"));
     if length <= 0 {
@@ -264,7 +264,7 @@ fn bits(queues: i64, hand: i64) -> u32 {
 }
 
 /// The conditions of either kind: each type once.
-pub(super) fn conditions(status: &Value, problems: &mut Problems) {
+pub(super) fn conditions(status: &Value, problems: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (place, condition) in items(status, "conditions").iter().enumerate() {
         let path = format!("status.conditions[{place}]");

@@ -1,8 +1,10 @@
 //! Webhook configurations, admission policies and their bindings (admissionregistration.k8s.io). It calls nobody and reads no CEL.
-use super::labels;
-use super::words::{all, at, demanded, demanded_name, items, known, number, one_of, port_number, text, texts};
-use crate::field::Problems;
-use crate::name;
+use crate::validation::checks::{
+    all, at, demanded, demanded_name, items, known, number, one_of, port_number, text, texts,
+};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::labels;
+use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -15,7 +17,7 @@ const SCOPES: [&str; 3] = ["*", "Cluster", "Namespaced"];
 const CONDITIONS_MAX: usize = 64;
 const AUDIT_ANNOTATIONS_MAX: usize = 20;
 
-pub(super) fn webhooks(value: &Value, mutating: bool, problems: &mut Problems) {
+pub(super) fn webhooks(value: &Value, mutating: bool, problems: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (place, hook) in items(value, "webhooks").iter().enumerate() {
         let path = format!("webhooks[{place}]");
@@ -28,7 +30,7 @@ pub(super) fn webhooks(value: &Value, mutating: bool, problems: &mut Problems) {
     }
 }
 
-fn webhook(hook: &Value, mutating: bool, path: &str, problems: &mut Problems) {
+fn webhook(hook: &Value, mutating: bool, path: &str, problems: &mut FieldErrors) {
     qualified(text(hook, "name"), &at(path, "name"), problems);
     for (place, rule) in items(hook, "rules").iter().enumerate() {
         self::rule(rule, &format!("{path}.rules[{place}]"), problems);
@@ -52,19 +54,19 @@ fn webhook(hook: &Value, mutating: bool, path: &str, problems: &mut Problems) {
     conditions(hook, path, problems);
 }
 
-fn selectors(value: &Value, path: &str, problems: &mut Problems) {
+fn selectors(value: &Value, path: &str, problems: &mut FieldErrors) {
     for member in ["namespaceSelector", "objectSelector"].into_iter().filter(|member| value[*member].is_object()) {
         labels::selector(&value[member], &at(path, member), problems);
     }
 }
 
 /// A name of at least three parts.
-fn qualified(own: &str, path: &str, problems: &mut Problems) {
+fn qualified(own: &str, path: &str, problems: &mut FieldErrors) {
     if own.is_empty() {
         problems.required(path, "");
         return;
     }
-    let whys = name::subdomain(own);
+    let whys = names::subdomain(own);
     if !whys.is_empty() {
         all(path, own, whys, problems);
     } else if own.split('.').count() < 3 {
@@ -73,7 +75,7 @@ fn qualified(own: &str, path: &str, problems: &mut Problems) {
 }
 
 /// Where a webhook or a conversion is asked.
-pub(super) fn client(client: &Value, path: &str, problems: &mut Problems) {
+pub(super) fn client(client: &Value, path: &str, problems: &mut FieldErrors) {
     let (url, service) = (&client["url"], &client["service"]);
     if url.is_string() == service.is_object() {
         problems.required(path, "exactly one of url or service is required");
@@ -84,7 +86,7 @@ pub(super) fn client(client: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn url(url: &str, path: &str, problems: &mut Problems) {
+fn url(url: &str, path: &str, problems: &mut FieldErrors) {
     const FORM: &str = "; desired format: https://host[/path]";
     let Some((scheme, rest)) = url.split_once("://") else {
         problems.invalid_text(path, "", &format!("'https' is the only allowed URL scheme{FORM}"));
@@ -111,7 +113,7 @@ fn url(url: &str, path: &str, problems: &mut Problems) {
     }
 }
 
-fn service(service: &Value, path: &str, problems: &mut Problems) {
+fn service(service: &Value, path: &str, problems: &mut FieldErrors) {
     if text(service, "name").is_empty() {
         problems.required(at(path, "name"), "service name is required");
     }
@@ -140,13 +142,13 @@ fn service(service: &Value, path: &str, problems: &mut Problems) {
             problems.invalid_text(field.as_str(), way, &format!("segment[{place}] may not be empty"));
             continue;
         }
-        for why in name::subdomain(step) {
+        for why in names::subdomain(step) {
             problems.invalid_text(field.as_str(), way, &format!("segment[{place}]: {why}"));
         }
     }
 }
 
-fn versions(hook: &Value, path: &str, problems: &mut Problems) {
+fn versions(hook: &Value, path: &str, problems: &mut FieldErrors) {
     let field = at(path, "admissionReviewVersions");
     let versions = texts(hook, "admissionReviewVersions");
     if versions.is_empty() {
@@ -157,7 +159,7 @@ fn versions(hook: &Value, path: &str, problems: &mut Problems) {
     for (place, version) in versions.iter().enumerate() {
         let field = format!("{field}[{place}]");
         if seen.insert(*version) {
-            all(&field, version, name::label_1035(version), problems);
+            all(&field, version, names::label_1035(version), problems);
         } else {
             problems.invalid_text(field, version, "duplicate version");
         }
@@ -169,7 +171,7 @@ fn versions(hook: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// Operations, groups, versions and resources that something is for.
-fn rule(rule: &Value, path: &str, problems: &mut Problems) {
+fn rule(rule: &Value, path: &str, problems: &mut FieldErrors) {
     let several = |member: &str, star: &str| {
         let list = texts(rule, member);
         list.len() > 1 && list.contains(&star)
@@ -203,7 +205,7 @@ fn rule(rule: &Value, path: &str, problems: &mut Problems) {
     known(rule, "scope", path, &SCOPES, problems);
 }
 
-fn resources(rule: &Value, path: &str, problems: &mut Problems) {
+fn resources(rule: &Value, path: &str, problems: &mut FieldErrors) {
     let resources = texts(rule, "resources");
     if resources.is_empty() {
         problems.required(path, "");
@@ -242,7 +244,7 @@ fn resources(rule: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn conditions(value: &Value, path: &str, problems: &mut Problems) {
+fn conditions(value: &Value, path: &str, problems: &mut FieldErrors) {
     let (field, list) = (at(path, "matchConditions"), items(value, "matchConditions"));
     if list.len() > CONDITIONS_MAX {
         problems.too_many(field.as_str(), list.len() as u64, CONDITIONS_MAX as u64);
@@ -253,7 +255,7 @@ fn conditions(value: &Value, path: &str, problems: &mut Problems) {
         if text(condition, "expression").trim().is_empty() {
             problems.required(at(&path, "expression"), "");
         }
-        demanded_name(condition, "name", &path, name::qualified, problems);
+        demanded_name(condition, "name", &path, names::qualified, problems);
         let own = text(condition, "name");
         if !own.is_empty() && !seen.insert(own) {
             problems.duplicate(at(&path, "name"), &condition["name"]);
@@ -261,7 +263,7 @@ fn conditions(value: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-pub(super) fn policy(value: &Value, problems: &mut Problems) {
+pub(super) fn policy(value: &Value, problems: &mut FieldErrors) {
     let (spec, path) = (&value["spec"], "spec");
     let failure = demanded(spec, "failurePolicy", path, problems);
     if !failure.is_empty() {
@@ -311,7 +313,7 @@ fn identifier(own: &str) -> bool {
         && characters.all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-fn check(check: &Value, path: &str, problems: &mut Problems) {
+fn check(check: &Value, path: &str, problems: &mut FieldErrors) {
     if text(check, "expression").trim().is_empty() {
         problems.required(at(path, "expression"), "expression is not specified");
     }
@@ -328,7 +330,7 @@ fn check(check: &Value, path: &str, problems: &mut Problems) {
     known(check, "reason", path, &reasons, problems);
 }
 
-fn annotations(value: &Value, problems: &mut Problems) {
+fn annotations(value: &Value, problems: &mut FieldErrors) {
     let (list, field) = (items(&value["spec"], "auditAnnotations"), "spec.auditAnnotations");
     if list.len() > AUDIT_ANNOTATIONS_MAX {
         let why = format!("must not have more than {AUDIT_ANNOTATIONS_MAX} auditAnnotations");
@@ -338,7 +340,7 @@ fn annotations(value: &Value, problems: &mut Problems) {
     for (place, note) in list.iter().enumerate() {
         let (path, key) = (format!("{field}[{place}]"), text(note, "key"));
         let whole = format!("{}/{key}", text(&value["metadata"], "name"));
-        all(&at(&path, "key"), &whole, name::qualified(&whole), problems);
+        all(&at(&path, "key"), &whole, names::qualified(&whole), problems);
         if text(note, "valueExpression").trim().is_empty() {
             problems.required(at(&path, "valueExpression"), "valueExpression is not specified");
         }
@@ -348,22 +350,22 @@ fn annotations(value: &Value, problems: &mut Problems) {
     }
 }
 
-fn parameter_kind(kind: &Value, problems: &mut Problems) {
+fn parameter_kind(kind: &Value, problems: &mut FieldErrors) {
     let path = "spec.paramKind";
     let version = demanded(kind, "apiVersion", path, problems);
     let field = at(path, "apiVersion");
     match version.split('/').collect::<Vec<_>>()[..] {
         _ if version.is_empty() => {}
-        [version] => all(&field, version, name::label_1035(version), problems),
+        [version] => all(&field, version, names::label_1035(version), problems),
         [group, version] => {
-            all(&field, group, name::subdomain(group), problems);
-            all(&field, version, name::label_1035(version), problems);
+            all(&field, group, names::subdomain(group), problems);
+            all(&field, version, names::label_1035(version), problems);
         }
         _ => problems.invalid_text(field, version, &format!("unexpected GroupVersion string: {version}")),
     }
     let own = demanded(kind, "kind", path, problems);
     if !own.is_empty() {
-        for why in name::label_1035(&own.to_lowercase()) {
+        for why in names::label_1035(&own.to_lowercase()) {
             let why = format!("may have mixed case, but should otherwise match: {why}");
             problems.invalid_text(at(path, "kind"), own, &why);
         }
@@ -371,7 +373,7 @@ fn parameter_kind(kind: &Value, problems: &mut Problems) {
 }
 
 /// Which requests a policy or a binding is for.
-fn matched(matched: &Value, path: &str, problems: &mut Problems) {
+fn matched(matched: &Value, path: &str, problems: &mut FieldErrors) {
     let policy = demanded(matched, "matchPolicy", path, problems);
     if !policy.is_empty() {
         one_of(&at(path, "matchPolicy"), policy, &MATCH, problems);
@@ -383,7 +385,7 @@ fn matched(matched: &Value, path: &str, problems: &mut Problems) {
             let mut seen = BTreeSet::new();
             for (place, own) in texts(rule, "resourceNames").into_iter().enumerate() {
                 let path = format!("{path}.resourceNames[{place}]");
-                all(&path, own, name::path_segment(own), problems);
+                all(&path, own, names::path_segment(own), problems);
                 if !seen.insert(own) {
                     problems.duplicate(path, &own.into());
                 }
@@ -393,8 +395,8 @@ fn matched(matched: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-pub(super) fn binding(spec: &Value, problems: &mut Problems) {
-    demanded_name(spec, "policyName", "spec", name::subdomain, problems);
+pub(super) fn binding(spec: &Value, problems: &mut FieldErrors) {
+    demanded_name(spec, "policyName", "spec", names::subdomain, problems);
     if spec["paramRef"].is_object() {
         parameters(&spec["paramRef"], problems);
     }
@@ -420,11 +422,11 @@ pub(super) fn binding(spec: &Value, problems: &mut Problems) {
     }
 }
 
-fn parameters(parameters: &Value, problems: &mut Problems) {
+fn parameters(parameters: &Value, problems: &mut FieldErrors) {
     let (path, own) = ("spec.paramRef", text(parameters, "name"));
     let both = !own.is_empty() && parameters["selector"].is_object();
     if !own.is_empty() {
-        all(&at(path, "name"), own, name::path_segment(own), problems);
+        all(&at(path, "name"), own, names::path_segment(own), problems);
     }
     if parameters["selector"].is_object() {
         labels::selector(&parameters["selector"], &at(path, "selector"), problems);
@@ -443,7 +445,7 @@ fn parameters(parameters: &Value, problems: &mut Problems) {
 }
 
 /// An APIService: which server answers for a group and version.
-pub(super) fn api_service(value: &Value, problems: &mut Problems) {
+pub(super) fn api_service(value: &Value, problems: &mut FieldErrors) {
     let spec = &value["spec"];
     let (group, version) = (text(spec, "group"), text(spec, "version"));
     let (own, wanted) = (text(&value["metadata"], "name"), format!("{version}.{group}"));
@@ -455,9 +457,9 @@ pub(super) fn api_service(value: &Value, problems: &mut Problems) {
         problems.required("spec.group", "only v1 may have an empty group and it better be legacy kube");
     }
     if !group.is_empty() {
-        all("spec.group", group, name::subdomain(group), problems);
+        all("spec.group", group, names::subdomain(group), problems);
     }
-    all("spec.version", version, name::label_1035(version), problems);
+    all("spec.version", version, names::label_1035(version), problems);
     for (member, most) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
         let priority = number(spec, member);
         if !(1..=most).contains(&priority) {

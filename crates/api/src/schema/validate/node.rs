@@ -1,8 +1,8 @@
 //! Node and PriorityClass: where pods may go, and which first. It places nothing.
-use super::address;
-use super::words::{all, immutable, items, number, one_of, text, texts};
-use crate::field::Problems;
-use crate::name;
+use crate::validation::checks::{all, immutable, items, number, one_of, text, texts};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::ip;
+use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ const PRIORITY_MAX: i64 = 1_000_000_000;
 const SYSTEM_CLASSES: [(&str, i64); 2] =
     [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
 
-pub(super) fn node(spec: &Value, problems: &mut Problems) {
+pub(super) fn node(spec: &Value, problems: &mut FieldErrors) {
     let ranges = texts(spec, "podCIDRs");
     for (place, range) in ranges.iter().enumerate() {
-        if address::cidr(range).is_none() {
-            problems.invalid_text(format!("spec.podCIDRs[{place}]"), range, address::NO_CIDR);
+        if ip::cidr(range).is_none() {
+            problems.invalid_text(format!("spec.podCIDRs[{place}]"), range, ip::NO_CIDR);
         }
     }
     if ranges.len() > 2 {
@@ -26,8 +26,8 @@ pub(super) fn node(spec: &Value, problems: &mut Problems) {
     for (at, taint) in items(spec, "taints").iter().enumerate() {
         let path = format!("spec.taints[{at}]");
         let (key, value, effect) = (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
-        all(&format!("{path}.key"), key, name::qualified(key), problems);
-        all(&format!("{path}.value"), value, name::label_value(value), problems);
+        all(&format!("{path}.key"), key, names::qualified(key), problems);
+        all(&format!("{path}.value"), value, names::label_value(value), problems);
         if effect.is_empty() {
             problems.required(format!("{path}.effect"), "");
         } else {
@@ -40,7 +40,7 @@ pub(super) fn node(spec: &Value, problems: &mut Problems) {
     }
 }
 
-pub(super) fn change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let kept = |member: &str| {
         let before = &old[member];
         before.is_null() || before == "" || *before == new[member]
@@ -53,14 +53,14 @@ pub(super) fn change(old: &Value, new: &Value, problems: &mut Problems) {
     }
 }
 
-pub(super) fn priority_class(value: &Value, problems: &mut Problems) {
+pub(super) fn priority_class(value: &Value, problems: &mut FieldErrors) {
     let policy = text(value, "preemptionPolicy");
     if !policy.is_empty() {
         one_of("preemptionPolicy", policy, &["Never", "PreemptLowerPriority"], problems);
     }
 }
 
-pub(super) fn new_priority_class(value: &Value, problems: &mut Problems) {
+pub(super) fn new_priority_class(value: &Value, problems: &mut FieldErrors) {
     let (name, priority) = (text(&value["metadata"], "name"), number(value, "value"));
     if name.starts_with("system-") {
         if !SYSTEM_CLASSES.contains(&(name, priority)) {
@@ -83,7 +83,7 @@ fn value_of(class: &str) -> i64 {
     SYSTEM_CLASSES.iter().find(|(name, _)| *name == class).map_or(0, |(_, value)| *value)
 }
 
-pub(super) fn priority_class_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn priority_class_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     if number(old, "value") != number(new, "value") {
         problems.forbidden("value", "may not be changed in an update.");
     }

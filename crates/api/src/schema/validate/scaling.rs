@@ -1,9 +1,9 @@
 //! HorizontalPodAutoscaler and PodDisruptionBudget. It counts no pods.
-use super::labels;
-use super::words::{at, demanded_name, items, known, number, one_of, text};
-use crate::field::Problems;
-use crate::name;
 use crate::quantity::{Quantity, thousandths};
+use crate::validation::checks::{at, demanded_name, items, known, number, one_of, text};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::labels;
+use crate::validation::names;
 use serde_json::Value;
 
 const WINDOW_SECONDS_MAX: i64 = 3_600;
@@ -19,7 +19,7 @@ const METRICS: [(&str, &str); 5] = [
 const METRIC_KINDS: [&str; 5] = ["ContainerResource", "External", "Object", "Pods", "Resource"];
 
 /// `least`: the fewest replicas it may ask for.
-pub(super) fn autoscaler(spec: &Value, least: i64, problems: &mut Problems) {
+pub(super) fn autoscaler(spec: &Value, least: i64, problems: &mut FieldErrors) {
     let (fewest, most) = (&spec["minReplicas"], number(spec, "maxReplicas"));
     if fewest.as_i64().is_some_and(|fewest| fewest < least) {
         let why = format!("must be greater than or equal to {least}");
@@ -49,13 +49,13 @@ pub(super) fn autoscaler(spec: &Value, least: i64, problems: &mut Problems) {
     }
 }
 
-fn reference(reference: &Value, path: &str, problems: &mut Problems) {
+fn reference(reference: &Value, path: &str, problems: &mut FieldErrors) {
     for member in ["kind", "name"] {
-        demanded_name(reference, member, path, name::path_segment, problems);
+        demanded_name(reference, member, path, names::path_segment, problems);
     }
 }
 
-fn scaling(rules: &Value, path: &str, problems: &mut Problems) {
+fn scaling(rules: &Value, path: &str, problems: &mut FieldErrors) {
     let window = &rules["stabilizationWindowSeconds"];
     let field = at(path, "stabilizationWindowSeconds");
     match window.as_i64() {
@@ -89,7 +89,7 @@ fn scaling(rules: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn metric(metric: &Value, path: &str, problems: &mut Problems) {
+fn metric(metric: &Value, path: &str, problems: &mut FieldErrors) {
     let kind = text(metric, "type");
     if kind.is_empty() {
         problems.required(at(path, "type"), "must specify a metric source type");
@@ -111,13 +111,13 @@ fn metric(metric: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn source(member: &str, source: &Value, path: &str, problems: &mut Problems) {
+fn source(member: &str, source: &Value, path: &str, problems: &mut FieldErrors) {
     let (goal, field) = (&source["target"], at(path, "target"));
     if member == "object" {
         reference(&source["describedObject"], &at(path, "describedObject"), problems);
     }
     if matches!(member, "object" | "external" | "pods") {
-        demanded_name(&source["metric"], "name", &at(path, "metric"), name::path_segment, problems);
+        demanded_name(&source["metric"], "name", &at(path, "metric"), names::path_segment, problems);
         if source["metric"]["selector"].is_object() {
             labels::selector(&source["metric"]["selector"], &format!("{path}.metric.selector"), problems);
         }
@@ -158,7 +158,7 @@ fn source(member: &str, source: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn target(target: &Value, path: &str, problems: &mut Problems) {
+fn target(target: &Value, path: &str, problems: &mut FieldErrors) {
     match text(target, "type") {
         "" => problems.required(at(path, "type"), "must specify a metric target type"),
         kind if !matches!(kind, "Utilization" | "Value" | "AverageValue") => {
@@ -180,7 +180,7 @@ fn target(target: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-pub(super) fn budget(spec: &Value, problems: &mut Problems) {
+pub(super) fn budget(spec: &Value, problems: &mut FieldErrors) {
     if !spec["minAvailable"].is_null() && !spec["maxUnavailable"].is_null() {
         problems.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set");
     }

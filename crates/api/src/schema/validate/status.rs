@@ -1,15 +1,18 @@
 //! What may be written through `/status` and the smaller subresources: counts that fit together, what is decided stays decided.
 //! It counts nothing itself.
-use super::words::{all, at, immutable, items, not_negative, number, text, texts};
-use super::{address, amounts, certificate, csi, device, flow, job_status, network};
-use crate::field::Problems;
+use super::{amounts, csi, device, flow, network};
 use crate::kind::Kind;
-use crate::name;
+use crate::kinds::batch::job::status;
+use crate::kinds::certificates::certificate_signing_request;
+use crate::validation::checks::{all, at, immutable, items, not_negative, number, text, texts};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::ip;
+use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// What a status of `kind` must be, coming from `old`.
-pub(super) fn update(kind: &Kind, old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn update(kind: &Kind, old: &Value, new: &Value, problems: &mut FieldErrors) {
     let status = &new["status"];
     match (&*kind.group, &*kind.kind) {
         ("", "Pod") => pod(old, new, problems),
@@ -22,7 +25,7 @@ pub(super) fn update(kind: &Kind, old: &Value, new: &Value, problems: &mut Probl
         ("apps", "Deployment") => deployment(&old["status"], status, problems),
         ("apps", "StatefulSet") => stateful_set(&old["status"], status, problems),
         ("apps", "DaemonSet") => daemon_set(&old["status"], status, problems),
-        ("batch", "Job") => job_status::update(old, new, problems),
+        ("batch", "Job") => status::update(old, new, problems),
         ("autoscaling", "HorizontalPodAutoscaler") => {
             not_negative(status, "status", &["currentReplicas", "desiredReplicas"], problems);
         }
@@ -30,7 +33,9 @@ pub(super) fn update(kind: &Kind, old: &Value, new: &Value, problems: &mut Probl
             let counts = ["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"];
             not_negative(status, "status", &counts, problems);
         }
-        ("certificates.k8s.io", "CertificateSigningRequest") => certificate::change(old, new, "status", problems),
+        ("certificates.k8s.io", "CertificateSigningRequest") => {
+            certificate_signing_request::change(old, new, "status", problems)
+        }
         ("flowcontrol.apiserver.k8s.io", _) => flow::conditions(status, problems),
         ("resource.k8s.io", "ResourceClaim") => device::claim_status(old, new, problems),
         ("storage.k8s.io", "VolumeAttachment") => csi::attachment_status(status, problems),
@@ -41,21 +46,21 @@ pub(super) fn update(kind: &Kind, old: &Value, new: &Value, problems: &mut Probl
 const ABOVE_REPLICAS: &str = "cannot be greater than status.replicas";
 
 /// Complains where a part is more than the whole.
-fn above(status: &Value, part: &str, whole: &str, why: &str, problems: &mut Problems) {
+fn above(status: &Value, part: &str, whole: &str, why: &str, problems: &mut FieldErrors) {
     if number(status, part) > number(status, whole) {
         problems.invalid(at("status", part), &status[part], why);
     }
 }
 
 /// A count that only goes up.
-fn rises(old: &Value, new: &Value, problems: &mut Problems) {
+fn rises(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let member = "collisionCount";
     if !old[member].is_null() && number(new, member) < number(old, member) {
         problems.invalid(at("status", member), &new[member], "cannot be decremented");
     }
 }
 
-fn replicas(status: &Value, problems: &mut Problems) {
+fn replicas(status: &Value, problems: &mut FieldErrors) {
     let counts = ["replicas", "fullyLabeledReplicas", "readyReplicas", "availableReplicas", "observedGeneration"];
     not_negative(status, "status", &counts, problems);
     for part in ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"] {
@@ -64,7 +69,7 @@ fn replicas(status: &Value, problems: &mut Problems) {
     above(status, "availableReplicas", "readyReplicas", "cannot be greater than readyReplicas", problems);
 }
 
-fn deployment(old: &Value, status: &Value, problems: &mut Problems) {
+fn deployment(old: &Value, status: &Value, problems: &mut FieldErrors) {
     let counts = [
         "observedGeneration",
         "replicas",
@@ -82,7 +87,7 @@ fn deployment(old: &Value, status: &Value, problems: &mut Problems) {
     rises(old, status, problems);
 }
 
-fn stateful_set(old: &Value, status: &Value, problems: &mut Problems) {
+fn stateful_set(old: &Value, status: &Value, problems: &mut FieldErrors) {
     let counts = [
         "replicas",
         "readyReplicas",
@@ -100,7 +105,7 @@ fn stateful_set(old: &Value, status: &Value, problems: &mut Problems) {
     rises(old, status, problems);
 }
 
-fn daemon_set(old: &Value, status: &Value, problems: &mut Problems) {
+fn daemon_set(old: &Value, status: &Value, problems: &mut FieldErrors) {
     let counts = [
         "currentNumberScheduled",
         "numberMisscheduled",
@@ -116,7 +121,7 @@ fn daemon_set(old: &Value, status: &Value, problems: &mut Problems) {
     rises(old, status, problems);
 }
 
-fn namespace(new: &Value, problems: &mut Problems) {
+fn namespace(new: &Value, problems: &mut FieldErrors) {
     let (phase, field) = (text(&new["status"], "phase"), "status.Phase");
     if new["metadata"]["deletionTimestamp"].is_null() {
         if phase != "Active" {
@@ -130,10 +135,10 @@ fn namespace(new: &Value, problems: &mut Problems) {
 }
 
 /// What holds a namespace, as `/finalize` writes it.
-pub(super) fn finalizers(spec: &Value, problems: &mut Problems) {
+pub(super) fn finalizers(spec: &Value, problems: &mut FieldErrors) {
     for (place, own) in texts(spec, "finalizers").into_iter().enumerate() {
         let field = format!("spec.finalizers[{place}]");
-        let whys = name::qualified(own);
+        let whys = names::qualified(own);
         let good = whys.is_empty();
         all(&field, own, whys, problems);
         if good && !own.contains('/') && !matches!(own, "kubernetes" | "orphan" | "foregroundDeletion") {
@@ -143,7 +148,7 @@ pub(super) fn finalizers(spec: &Value, problems: &mut Problems) {
     }
 }
 
-fn node(status: &Value, problems: &mut Problems) {
+fn node(status: &Value, problems: &mut FieldErrors) {
     let mut seen: Vec<&Value> = Vec::new();
     for (place, own) in items(status, "addresses").iter().enumerate() {
         if seen.contains(&own) {
@@ -159,7 +164,7 @@ fn node(status: &Value, problems: &mut Problems) {
     }
 }
 
-fn claim(status: &Value, problems: &mut Problems) {
+fn claim(status: &Value, problems: &mut FieldErrors) {
     for (own, amount) in status["capacity"].as_object().into_iter().flatten() {
         amounts::amount(own, amount, &format!("status.capacity[{own}]"), problems);
     }
@@ -169,12 +174,12 @@ fn claim(status: &Value, problems: &mut Problems) {
 }
 
 /// A pod that ran does not become one that waits, and a container that ended for good stays ended.
-fn pod(old: &Value, new: &Value, problems: &mut Problems) {
+fn pod(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let (before, after) = (&old["status"], &new["status"]);
     if text(before, "nominatedNodeName") != text(after, "nominatedNodeName") {
         let own = text(after, "nominatedNodeName");
         if !own.is_empty() {
-            all("status.nominatedNodeName", own, name::subdomain(own), problems);
+            all("status.nominatedNodeName", own, names::subdomain(own), problems);
         }
     }
     if !before["qosClass"].is_null() && before["qosClass"] != after["qosClass"] {
@@ -198,16 +203,16 @@ fn pod(old: &Value, new: &Value, problems: &mut Problems) {
     }
 }
 
-fn addresses(status: &Value, list: &str, problems: &mut Problems) {
+fn addresses(status: &Value, list: &str, problems: &mut FieldErrors) {
     let ips: Vec<&str> = items(status, list).iter().map(|item| text(item, "ip")).collect();
     for (place, ip) in ips.iter().enumerate() {
-        address::lenient(ip, &format!("status.{list}[{place}]"), problems);
+        ip::lenient(ip, &format!("status.{list}[{place}]"), problems);
     }
     if ips.len() > 2 {
         let why = "may specify no more than one IP for each IP family";
         problems.invalid(at("status", list), &status[list], why);
     } else if ips.len() == 2 {
-        let families: Vec<bool> = ips.iter().filter_map(|ip| address::ip(ip)).map(|ip| ip.is_ipv4()).collect();
+        let families: Vec<bool> = ips.iter().filter_map(|ip| ip::ip(ip)).map(|ip| ip.is_ipv4()).collect();
         if families.len() == 2 && families[0] == families[1] {
             let why = "may specify no more than one IP for each IP family";
             problems.invalid(at("status", list), &status[list], why);
@@ -215,7 +220,7 @@ fn addresses(status: &Value, list: &str, problems: &mut Problems) {
     }
 }
 
-fn ended(pod: &Value, before: &Value, after: &Value, list: &str, problems: &mut Problems) {
+fn ended(pod: &Value, before: &Value, after: &Value, list: &str, problems: &mut FieldErrors) {
     let sidecar = |own: &str| {
         items(&pod["spec"], "initContainers")
             .iter()

@@ -1,14 +1,15 @@
 //! PersistentVolumeClaim and PersistentVolume. It binds nothing.
-use super::words::{IMMUTABLE, at, demanded, immutable, items, known, members, named, one_of, text};
-use super::{labels, placement, volume_source};
-use crate::field::Problems;
-use crate::name;
+use crate::kinds::core::pod::{affinity, volumes};
 use crate::quantity::{Quantity, thousandths};
+use crate::validation::checks::{IMMUTABLE, at, demanded, immutable, items, known, members, named, one_of, text};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::labels;
+use crate::validation::names;
 use serde_json::Value;
 
 const MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 
-pub(super) fn claim(spec: &Value, problems: &mut Problems) {
+pub(super) fn claim(spec: &Value, problems: &mut FieldErrors) {
     modes(spec, "at least 1 access mode is required", problems);
     if !spec["selector"].is_null() {
         labels::selector(&spec["selector"], "spec.selector", problems);
@@ -17,8 +18,8 @@ pub(super) fn claim(spec: &Value, problems: &mut Problems) {
         None => problems.required("spec.resources[storage]", ""),
         Some(amount) => amount_above_zero(amount, "spec.resources[storage]", problems),
     }
-    named(spec, "storageClassName", "spec", name::subdomain, problems);
-    named(spec, "volumeAttributesClassName", "spec", name::subdomain, problems);
+    named(spec, "storageClassName", "spec", names::subdomain, problems);
+    named(spec, "volumeAttributesClassName", "spec", names::subdomain, problems);
     volume_mode(spec, problems);
     for source in ["dataSource", "dataSourceRef"].into_iter().filter(|source| spec[*source].is_object()) {
         let (own, path) = (&spec[source], at("spec", source));
@@ -32,7 +33,7 @@ pub(super) fn claim(spec: &Value, problems: &mut Problems) {
     }
 }
 
-fn modes(spec: &Value, why: &str, problems: &mut Problems) {
+fn modes(spec: &Value, why: &str, problems: &mut FieldErrors) {
     let modes = items(spec, "accessModes");
     if modes.is_empty() {
         problems.required("spec.accessModes", why);
@@ -45,14 +46,14 @@ fn modes(spec: &Value, why: &str, problems: &mut Problems) {
     }
 }
 
-fn amount_above_zero(amount: &str, path: &str, problems: &mut Problems) {
+fn amount_above_zero(amount: &str, path: &str, problems: &mut FieldErrors) {
     let negative = Quantity::parse(amount).is_ok_and(|amount| amount.is_negative());
     if negative || thousandths(amount) == 0 {
         problems.invalid_text(path, amount, "must be greater than zero");
     }
 }
 
-fn volume_mode(spec: &Value, problems: &mut Problems) {
+fn volume_mode(spec: &Value, problems: &mut FieldErrors) {
     let mode = text(spec, "volumeMode");
     if !mode.is_empty() {
         one_of("spec.volumeMode", mode, &["Block", "Filesystem"], problems);
@@ -60,7 +61,7 @@ fn volume_mode(spec: &Value, problems: &mut Problems) {
 }
 
 /// A claim stays as it is, but for what a bound one asks for, its attributes, and the volume and class it is given once.
-pub(super) fn claim_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn claim_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let (before, after) = (&old["spec"], &new["spec"]);
     let bound = text(&new["status"], "phase") == "Bound";
     let kept = |spec: &Value| {
@@ -96,7 +97,7 @@ fn unset(value: &Value) -> bool {
     value.is_null() || value == ""
 }
 
-pub(super) fn volume(spec: &Value, problems: &mut Problems) {
+pub(super) fn volume(spec: &Value, problems: &mut FieldErrors) {
     modes(spec, "", problems);
     let path = "spec.capacity";
     if members(spec, "capacity").next().is_none() {
@@ -112,22 +113,22 @@ pub(super) fn volume(spec: &Value, problems: &mut Problems) {
     let affinity = &spec["nodeAffinity"];
     if affinity.is_object() {
         if affinity["required"].is_object() {
-            placement::node_selector(&affinity["required"], "spec.nodeAffinity.required", problems);
+            affinity::node_selector(&affinity["required"], "spec.nodeAffinity.required", problems);
         } else {
             problems.required("spec.nodeAffinity.required", "must specify required node constraints");
         }
     }
-    volume_source::persistent(spec, "spec", problems);
-    named(spec, "storageClassName", "spec", name::subdomain, problems);
+    volumes::persistent(spec, "spec", problems);
+    named(spec, "storageClassName", "spec", names::subdomain, problems);
     volume_mode(spec, problems);
 }
 
 /// What a volume is made of stays.
-pub(super) fn volume_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn volume_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let source = |spec: &Value| {
         let mut spec = spec.clone();
         if let Some(members) = spec.as_object_mut() {
-            members.retain(|name, value| value.is_object() && volume_source::is(name));
+            members.retain(|name, value| value.is_object() && volumes::is(name));
             if let Some(csi) = members.get_mut("csi").and_then(Value::as_object_mut) {
                 // Credentials may be renewed.
                 csi.retain(|name, _| !name.ends_with("SecretRef"));

@@ -1,8 +1,11 @@
 //! Workloads that keep pods running: Deployment, ReplicaSet, StatefulSet, DaemonSet, ReplicationController. It counts no pods.
-use super::words::{IMMUTABLE, go_map, go_selector, invalid_shown, members, not_negative, number, one_of, text};
-use super::{labels, pod};
-use crate::field::Problems;
-use crate::selector::Labels;
+use crate::kinds::core::pod::validation;
+use crate::selector::LabelSelector;
+use crate::validation::checks::{
+    IMMUTABLE, go_map, go_selector, invalid_shown, members, not_negative, number, one_of, text,
+};
+use crate::validation::invalid::FieldErrors;
+use crate::validation::labels;
 use serde_json::Value;
 
 const TEMPLATE: &str = "spec.template";
@@ -16,7 +19,7 @@ const STATEFUL_MAY_CHANGE: [&str; 7] = [
     "minReadySeconds",
 ];
 
-pub(super) fn deployment(spec: &Value, problems: &mut Problems) {
+pub(super) fn deployment(spec: &Value, problems: &mut FieldErrors) {
     not_negative(spec, "spec", &["replicas"], problems);
     let selector = labels::required(spec, "deployment", problems);
     template(spec, selector.as_ref(), "ReplicaSet", problems);
@@ -38,13 +41,13 @@ pub(super) fn deployment(spec: &Value, problems: &mut Problems) {
     }
 }
 
-pub(super) fn replica_set(spec: &Value, problems: &mut Problems) {
+pub(super) fn replica_set(spec: &Value, problems: &mut FieldErrors) {
     not_negative(spec, "spec", &["replicas", "minReadySeconds"], problems);
     let selector = labels::required(spec, "deployment", problems);
     template(spec, selector.as_ref(), "ReplicaSet", problems);
 }
 
-pub(super) fn daemon_set(spec: &Value, problems: &mut Problems) {
+pub(super) fn daemon_set(spec: &Value, problems: &mut FieldErrors) {
     let selector = labels::required(spec, "daemonset", problems);
     template(spec, selector.as_ref(), "DaemonSet", problems);
     let strategy = &spec["updateStrategy"];
@@ -55,7 +58,7 @@ pub(super) fn daemon_set(spec: &Value, problems: &mut Problems) {
     not_negative(spec, "spec", &["minReadySeconds", "revisionHistoryLimit"], problems);
 }
 
-pub(super) fn stateful_set(spec: &Value, problems: &mut Problems) {
+pub(super) fn stateful_set(spec: &Value, problems: &mut FieldErrors) {
     let policy = text(spec, "podManagementPolicy");
     if !matches!(policy, "OrderedReady" | "Parallel") {
         problems.invalid_text("spec.podManagementPolicy", policy, "must be 'OrderedReady' or 'Parallel'");
@@ -99,7 +102,7 @@ pub(super) fn stateful_set(spec: &Value, problems: &mut Problems) {
     keeps_running(spec, "StatefulSet", problems);
 }
 
-pub(super) fn replication_controller(spec: &Value, problems: &mut Problems) {
+pub(super) fn replication_controller(spec: &Value, problems: &mut FieldErrors) {
     not_negative(spec, "spec", &["minReadySeconds", "replicas"], problems);
     if members(spec, "selector").next().is_none() {
         problems.required("spec.selector", "");
@@ -108,17 +111,17 @@ pub(super) fn replication_controller(spec: &Value, problems: &mut Problems) {
         problems.required(TEMPLATE, "");
         return;
     }
-    let selector = Labels::of_map(&spec["selector"]);
+    let selector = LabelSelector::of_map(&spec["selector"]);
     template(spec, (!selector.is_empty()).then_some(&selector), "ReplicationController", problems);
 }
 
-fn template(spec: &Value, selector: Option<&Labels>, of: &str, problems: &mut Problems) {
+fn template(spec: &Value, selector: Option<&LabelSelector>, of: &str, problems: &mut FieldErrors) {
     matching(spec, selector, problems);
-    pod::template(&spec["template"], TEMPLATE, problems);
+    validation::template(&spec["template"], TEMPLATE, problems);
     keeps_running(spec, of, problems);
 }
 
-fn matching(spec: &Value, selector: Option<&Labels>, problems: &mut Problems) {
+fn matching(spec: &Value, selector: Option<&LabelSelector>, problems: &mut FieldErrors) {
     let own = &spec["template"]["metadata"]["labels"];
     if selector.is_some_and(|selector| !selector.is_empty() && !selector.matches_map(own)) {
         let why = "`selector` does not match template `labels`";
@@ -127,7 +130,7 @@ fn matching(spec: &Value, selector: Option<&Labels>, problems: &mut Problems) {
 }
 
 /// Pods that are kept running start again, and have no end.
-fn keeps_running(spec: &Value, of: &str, problems: &mut Problems) {
+fn keeps_running(spec: &Value, of: &str, problems: &mut FieldErrors) {
     let pod = &spec["template"]["spec"];
     one_of("spec.template.spec.restartPolicy", text(pod, "restartPolicy"), &["Always"], problems);
     if pod["activeDeadlineSeconds"].is_number() {
@@ -136,7 +139,7 @@ fn keeps_running(spec: &Value, of: &str, problems: &mut Problems) {
     }
 }
 
-fn rolling(rolling: &Value, path: &str, problems: &mut Problems) {
+fn rolling(rolling: &Value, path: &str, problems: &mut FieldErrors) {
     let [unavailable, surge] = steps(rolling, path, problems);
     if unavailable && surge {
         let value = if rolling["maxUnavailable"].is_null() { 0.into() } else { rolling["maxUnavailable"].clone() };
@@ -146,7 +149,7 @@ fn rolling(rolling: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// A node has either too few of a DaemonSet's pods for a while or too many.
-fn one_way(rolling: &Value, path: &str, problems: &mut Problems) {
+fn one_way(rolling: &Value, path: &str, problems: &mut FieldErrors) {
     let steps = steps(rolling, path, problems);
     for member in ["maxUnavailable", "maxSurge"] {
         not_all(&rolling[member], &format!("{path}.{member}"), problems);
@@ -162,7 +165,7 @@ fn one_way(rolling: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// Whether `maxUnavailable` and `maxSurge` are none.
-fn steps(rolling: &Value, path: &str, problems: &mut Problems) -> [bool; 2] {
+fn steps(rolling: &Value, path: &str, problems: &mut FieldErrors) -> [bool; 2] {
     ["maxUnavailable", "maxSurge"].map(|member| {
         let value = &rolling[member];
         share(value, &format!("{path}.{member}"), problems);
@@ -185,14 +188,14 @@ fn percent(text: &str) -> Option<u64> {
     all.then(|| digits.parse().unwrap_or(u64::MAX))
 }
 
-fn not_all(value: &Value, path: &str, problems: &mut Problems) {
+fn not_all(value: &Value, path: &str, problems: &mut FieldErrors) {
     if let Some(text) = value.as_str().filter(|text| percent(text).is_some_and(|share| share > 100)) {
         problems.invalid_text(path, text, "must not be greater than 100%");
     }
 }
 
 /// A number of pods, or a percentage of them.
-fn share(value: &Value, path: &str, problems: &mut Problems) {
+fn share(value: &Value, path: &str, problems: &mut FieldErrors) {
     if let Some(text) = value.as_str() {
         if percent(text).is_none() {
             let why = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', \
@@ -205,13 +208,13 @@ fn share(value: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// The selector says which pods are its own: it stays.
-pub(super) fn change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     if old["selector"] != new["selector"] {
         invalid_shown("spec.selector", &go_selector(&new["selector"]), IMMUTABLE, problems);
     }
 }
 
-pub(super) fn stateful_set_change(old: &Value, new: &Value, problems: &mut Problems) {
+pub(super) fn stateful_set_change(old: &Value, new: &Value, problems: &mut FieldErrors) {
     let kept = |spec: &Value| {
         let mut spec = spec.clone();
         if let Some(members) = spec.as_object_mut() {

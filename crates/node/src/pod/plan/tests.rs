@@ -1,6 +1,6 @@
 //! Tables over the plan: desired, observed and time in, actions out.
 use super::*;
-use crate::pod::seen::{Exit, Failure, Sandbox};
+use crate::pod::observed::{Exit, Failure, Sandbox};
 use serde_json::{Value, json};
 
 fn pod(spec: Value) -> Pod {
@@ -11,13 +11,13 @@ fn one() -> Pod {
     pod(json!({"containers": [{"name": "a", "image": "i"}]}))
 }
 
-fn up() -> Seen {
+fn up() -> Observed {
     let sandbox = Sandbox { id: "s".into(), attempt: 0, ready: true, ips: vec!["10.0.0.2".into()], created: 0 };
-    Seen { sandbox: Some(sandbox), volumes_ready: true, ..Seen::default() }
+    Observed { sandbox: Some(sandbox), volumes_ready: true, ..Observed::default() }
 }
 
-fn attempt(name: &str, number: u32, level: u32, state: State) -> Attempt {
-    Attempt {
+fn attempt(name: &str, number: u32, level: u32, state: State) -> ContainerRun {
+    ContainerRun {
         id: format!("{name}{number}"),
         sandbox: "s".into(),
         attempt: number,
@@ -34,7 +34,7 @@ fn exited(code: i32, finished: u64) -> State {
     State::Exited(Exit { code, signal: 0, reason: "Error".into(), message: String::new(), started: 0, finished })
 }
 
-fn with(mut seen: Seen, name: &str, attempts: Vec<Attempt>) -> Seen {
+fn with(mut seen: Observed, name: &str, attempts: Vec<ContainerRun>) -> Observed {
     seen.images.insert(name.into(), Image::Here { id: "i@x".into() });
     seen.containers.insert(name.into(), attempts);
     seen
@@ -47,11 +47,11 @@ fn start(name: &str, attempt: u32, level: u32) -> Action {
 #[test]
 fn a_pod_comes_up_step_by_step() {
     let pod = one();
-    let mut seen = Seen::default();
+    let mut seen = Observed::default();
     assert_eq!(plan(&pod, &seen, 0).actions, [Action::Volumes]);
     seen.busy.insert("volumes".into());
     assert_eq!(plan(&pod, &seen, 0), Plan::default());
-    seen = Seen { volumes_ready: true, ..Seen::default() };
+    seen = Observed { volumes_ready: true, ..Observed::default() };
     assert_eq!(plan(&pod, &seen, 0).actions, [Action::RunSandbox { attempt: 0 }]);
     seen = up();
     assert_eq!(plan(&pod, &seen, 0).actions, [Action::Image { container: "a".into() }]);
@@ -147,7 +147,7 @@ fn deletion_stops_once_with_grace_then_takes_everything_away() {
 fn an_end_that_failed_waits_before_it_is_tried_again() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
-    let stopped = Seen { sandbox: Some(Sandbox { id: "s".into(), ..Sandbox::default() }), ..up() };
+    let stopped = Observed { sandbox: Some(Sandbox { id: "s".into(), ..Sandbox::default() }), ..up() };
     let runs = with(up(), "a", vec![attempt("a", 0, 0, State::Running { since: 0 })]);
     for (mut seen, what) in [(stopped, "remove"), (up(), "end"), (runs, "stop/a0")] {
         assert_eq!(plan(&pod, &seen, 1_000).actions.len(), 1, "{what}");
@@ -276,7 +276,7 @@ fn sidecars_stop_last_and_in_reverse_order_within_one_grace_period() {
     for name in ["x", "y", "a"] {
         seen = with(seen, name, vec![attempt(name, 0, 0, State::Running { since: 0 })]);
     }
-    let stopped = |seen: &Seen, now| -> Vec<(String, u64)> {
+    let stopped = |seen: &Observed, now| -> Vec<(String, u64)> {
         let stop = |action| match action {
             Action::Stop { container, grace, .. } => (container, grace),
             other => panic!("{other:?}"),
@@ -342,7 +342,8 @@ fn changed_resources_are_given_to_a_running_container() {
         pod(json!({"containers": [{"name": "a", "resources": resources, "resizePolicy": policy}]}))
     };
     let wanted = Limits { cpu_shares: 204, cpu_quota: Some(20_000), memory_bytes: Some(64 << 20) };
-    let held = |limits| with(up(), "a", vec![Attempt { limits, ..attempt("a", 0, 0, State::Running { since: 0 }) }]);
+    let held =
+        |limits| with(up(), "a", vec![ContainerRun { limits, ..attempt("a", 0, 0, State::Running { since: 0 }) }]);
     assert_eq!(plan(&spec("NotRequired"), &held(Some(wanted)), 0), Plan::default());
     let small = held(Some(Limits { memory_bytes: Some(32 << 20), ..wanted }));
     let resize = Action::Resize { id: "a0".into(), limits: wanted };
@@ -355,7 +356,7 @@ fn changed_resources_are_given_to_a_running_container() {
 #[test]
 fn the_image_of_a_volume_is_here_before_the_volumes_are_made() {
     let pod = pod(json!({"containers": [{"name": "a"}], "volumes": [{"name": "v", "image": {"reference": "i"}}]}));
-    let mut seen = Seen::default();
+    let mut seen = Observed::default();
     assert_eq!(plan(&pod, &seen, 0).actions, [Action::Image { container: "volume/v".into() }]);
     let failure = Failure { reason: "ErrImagePull".into(), message: String::new(), at: 0, count: 1 };
     seen.images.insert("volume/v".into(), Image::Failed(failure));
@@ -371,6 +372,6 @@ fn an_evicted_pod_is_ended_at_once_and_stays_so() {
     seen.evicted = Some("too much".into());
     let stop = &plan(&pod, &seen, 0).actions[0];
     assert!(matches!(stop, Action::Stop { grace: STOP_GRACE_MIN, .. }), "{stop:?}");
-    seen = Seen { evicted: seen.evicted, ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))]) };
+    seen = Observed { evicted: seen.evicted, ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))]) };
     assert_eq!(plan(&pod, &seen, 900_000).actions, [Action::StopSandbox { id: "s".into() }]);
 }

@@ -1,18 +1,18 @@
 //! Tables over the status: each shape that kubectl and controllers branch on.
 use super::*;
-use crate::pod::seen::{Failure, Sandbox};
+use crate::pod::observed::{Failure, Sandbox};
 
 fn pod(spec: Value) -> Pod {
     Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec})).expect("a pod")
 }
 
-fn up() -> Seen {
+fn up() -> Observed {
     let sandbox = Sandbox { id: "s".into(), attempt: 0, ready: true, ips: vec!["10.244.200.2".into()], created: 0 };
-    Seen { sandbox: Some(sandbox), volumes_ready: true, ..Seen::default() }
+    Observed { sandbox: Some(sandbox), volumes_ready: true, ..Observed::default() }
 }
 
-fn attempt(number: u32, level: u32, state: State) -> Attempt {
-    Attempt {
+fn attempt(number: u32, level: u32, state: State) -> ContainerRun {
+    ContainerRun {
         id: format!("id{number}"),
         sandbox: "s".into(),
         attempt: number,
@@ -51,9 +51,9 @@ fn phases_and_reasons() {
     waits.images.insert("a".into(), pull(0));
     let mut config = up();
     config.fail("container/a", "CreateContainerConfigError", "configmap \"m\" not found".into(), 0);
-    let runs = |attempts: Vec<Attempt>| Seen { containers: [("a".to_owned(), attempts)].into(), ..up() };
+    let runs = |attempts: Vec<ContainerRun>| Observed { containers: [("a".to_owned(), attempts)].into(), ..up() };
     let table = [
-        (&always, Seen::default(), "Pending", "/state/waiting/reason", json!("ContainerCreating")),
+        (&always, Observed::default(), "Pending", "/state/waiting/reason", json!("ContainerCreating")),
         (&always, failed, "Pending", "/state/waiting/reason", json!("ErrImagePull")),
         (&always, waits, "Pending", "/state/waiting/reason", json!("ImagePullBackOff")),
         (&always, config, "Pending", "/state/waiting/reason", json!("CreateContainerConfigError")),
@@ -85,8 +85,10 @@ fn phases_and_reasons() {
 #[test]
 fn a_running_pod_is_ready_and_keeps_its_stamps() {
     let pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
-    let seen =
-        Seen { containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 5_000 })])].into(), ..up() };
+    let seen = Observed {
+        containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 5_000 })])].into(),
+        ..up()
+    };
     let first = make(&pod, &seen, None, &host(), 6_000);
     assert_eq!(ready_condition(&first)["status"], "True");
     assert_eq!(
@@ -102,8 +104,10 @@ fn a_running_pod_is_ready_and_keeps_its_stamps() {
 fn readiness_follows_probe_and_gate() {
     let mut pod = pod(json!({"readinessGates": [{"conditionType": "x.io/open"}],
         "containers": [{"name": "a", "image": "i", "readinessProbe": {"tcpSocket": {"port": 80}}}]}));
-    let mut seen =
-        Seen { containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 5_000 })])].into(), ..up() };
+    let mut seen = Observed {
+        containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 5_000 })])].into(),
+        ..up()
+    };
     let status = make(&pod, &seen, None, &host(), 6_000);
     assert_eq!(
         (ready_condition(&status)["status"].as_str(), ready_condition(&status)["reason"].as_str()),
@@ -126,7 +130,7 @@ fn init_containers_hold_the_others_back() {
     let pod =
         pod(json!({"initContainers": [{"name": "x", "image": "i"}], "containers": [{"name": "a", "image": "i"}]}));
     let created = [("x".to_owned(), vec![attempt(0, 0, State::Created)])].into();
-    let status = make(&pod, &Seen { containers: created, ..up() }, None, &host(), 0);
+    let status = make(&pod, &Observed { containers: created, ..up() }, None, &host(), 0);
     assert_eq!(status["initContainerStatuses"][0]["state"]["waiting"]["reason"], "PodInitializing", "made, not begun");
     let status = make(&pod, &up(), None, &host(), 0);
     for list in ["initContainerStatuses", "containerStatuses"] {
@@ -152,7 +156,7 @@ fn a_phase_is_final_only_once_nothing_runs() {
     assert_eq!(make(&job, &seen, None, &host(), 9)["phase"], "Succeeded", "a sidecar's exit code does not count");
     let mut late = pod(json!({"activeDeadlineSeconds": 5, "containers": [{"name": "a"}]}));
     late.status = json!({"startTime": "1970-01-01T00:00:10Z"});
-    let mut seen = Seen { containers: [("a".to_owned(), runs())].into(), ..up() };
+    let mut seen = Observed { containers: [("a".to_owned(), runs())].into(), ..up() };
     let status = make(&late, &seen, None, &host(), 15_000);
     assert_eq!((&status["phase"], status.get("reason")), (&json!("Running"), None), "the program has not ended");
     seen.containers.insert("a".into(), vec![attempt(0, 0, exited(143, 15_100))]);
@@ -163,16 +167,16 @@ fn a_phase_is_final_only_once_nothing_runs() {
 #[test]
 fn a_pod_that_has_ended_keeps_its_status_when_nothing_is_left_of_it() {
     let mut pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
-    assert!(!only_in_log(&pod, &Seen::default()), "it has not begun");
+    assert!(!only_in_log(&pod, &Observed::default()), "it has not begun");
     pod.status = json!({"phase": "Failed", "reason": "NodePorts"});
-    assert!(only_in_log(&pod, &Seen::default()) && !only_in_log(&pod, &up()));
+    assert!(only_in_log(&pod, &Observed::default()) && !only_in_log(&pod, &up()));
 }
 
 #[test]
 fn ephemeral_containers_have_their_own_list() {
     let pod = pod(json!({"containers": [{"name": "a"}], "ephemeralContainers": [{"name": "debug"}]}));
     let mut seen =
-        Seen { containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 1 })])].into(), ..up() };
+        Observed { containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 1 })])].into(), ..up() };
     let waits = make(&pod, &seen, None, &host(), 2);
     assert_eq!(waits["ephemeralContainerStatuses"][0]["state"]["waiting"]["reason"], "ContainerCreating");
     assert_eq!((&waits["phase"], &ready_condition(&waits)["status"]), (&json!("Running"), &json!("True")));
@@ -186,8 +190,8 @@ fn ephemeral_containers_have_their_own_list() {
 #[test]
 fn an_evicted_pod_says_why_and_goes_on_saying_it() {
     let pod = pod(json!({"containers": [{"name": "a"}]}));
-    let ended = Seen { containers: [("a".to_owned(), vec![attempt(0, 0, exited(137, 5))])].into(), ..up() };
-    let first = make(&pod, &Seen { evicted: Some("too much".into()), ..ended.clone() }, None, &host(), 9);
+    let ended = Observed { containers: [("a".to_owned(), vec![attempt(0, 0, exited(137, 5))])].into(), ..up() };
+    let first = make(&pod, &Observed { evicted: Some("too much".into()), ..ended.clone() }, None, &host(), 9);
     assert_eq!(
         (&first["phase"], &first["reason"], &first["message"]),
         (&json!("Failed"), &json!("Evicted"), &json!("too much"))
@@ -224,7 +228,7 @@ fn every_member_of_the_status_is_written_or_left_out_for_a_reason() {
         "ephemeralContainers": [{"name": "debug", "image": "i"}]}));
     pod.metadata.generation = 3;
     let containers = [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 5_000 })])].into();
-    let seen = Seen { containers, evicted: Some("too much".into()), ..up() };
+    let seen = Observed { containers, evicted: Some("too much".into()), ..up() };
     let status = make(&pod, &seen, None, &host(), 6_000);
     assert!(status["conditions"].as_array().is_some_and(|all| all.iter().all(|one| one["observedGeneration"] == 3)));
     let container = &status["containerStatuses"][0];

@@ -1,5 +1,5 @@
 //! Changes the CPU and memory limits in a container's cgroups, of version 1 or 2. A new container gets its limits from libcontainer.
-use crate::pod::quantity::Limits;
+use crate::pod::resources::Limits;
 use crate::runtime::RuntimeError;
 use std::path::{Path, PathBuf};
 

@@ -5,7 +5,7 @@ use super::super::{
     cgroup, oci, termination,
 };
 use super::messages as cri;
-use crate::pod::quantity::Limits;
+use crate::pod::resources::Limits;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

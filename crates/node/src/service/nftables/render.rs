@@ -3,7 +3,7 @@
 use super::ruleset::{Chain, Ruleset};
 use crate::limits::{SERVICE_CHOICES_BY_RULE, SERVICE_NAME_SHOWN};
 use crate::nft::MARK;
-use crate::service::table::{Endpoint, Policy, Server};
+use crate::service::table::{Endpoint, Policy, ServicePort};
 
 /// What the rules must know of this machine.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ const CLUSTER_ADDRESSES: &str = "cluster_addresses";
 const REFUSE: &str = "goto refuse";
 
 #[must_use]
-pub fn render(servers: &[Server], place: &Place) -> Ruleset {
+pub fn render(servers: &[ServicePort], place: &Place) -> Ruleset {
     let mut ruleset = frame(place);
     let verdicts: Vec<_> = servers.iter().map(|server| chains(&mut ruleset, server, place)).collect();
     // In order of worth: nobody takes another's cluster address by naming it as an external one.
@@ -47,7 +47,7 @@ pub fn render(servers: &[Server], place: &Place) -> Ruleset {
     ruleset
 }
 
-fn enter(ruleset: &mut Ruleset, server: &Server, ip: String, verdict: &str) {
+fn enter(ruleset: &mut Ruleset, server: &ServicePort, ip: String, verdict: &str) {
     let key = format!("{ip} . {} . {}", server.protocol.text(), server.port);
     ruleset.elements.entry((SERVERS, key)).or_insert_with(|| verdict.to_owned());
 }
@@ -103,7 +103,7 @@ struct Verdicts {
     balancer: String,
 }
 
-fn chains(ruleset: &mut Ruleset, server: &Server, place: &Place) -> Verdicts {
+fn chains(ruleset: &mut Ruleset, server: &ServicePort, place: &Place) -> Verdicts {
     if server.endpoints.is_empty() {
         return Verdicts { cluster: REFUSE.into(), external: REFUSE.into(), balancer: REFUSE.into() };
     }
@@ -148,7 +148,7 @@ fn chains(ruleset: &mut Ruleset, server: &Server, place: &Place) -> Verdicts {
 }
 
 /// From outside. Who is already inside is served from anywhere, whatever the policy.
-fn external(server: &Server, place: &Place, anywhere: &str, here: &str) -> Vec<String> {
+fn external(server: &ServicePort, place: &Place, anywhere: &str, here: &str) -> Vec<String> {
     match server.outside {
         Policy::Cluster => vec![MARK.to_owned(), anywhere.to_owned()],
         Policy::Local => {
@@ -162,7 +162,7 @@ fn external(server: &Server, place: &Place, anywhere: &str, here: &str) -> Vec<S
 }
 
 /// A chain that picks one of these endpoints; the verdict that leads to it.
-fn balance(ruleset: &mut Ruleset, server: &Server, kind: &str, name: &str, endpoints: &[Endpoint]) -> String {
+fn balance(ruleset: &mut Ruleset, server: &ServicePort, kind: &str, name: &str, endpoints: &[Endpoint]) -> String {
     if endpoints.is_empty() {
         return "drop".into();
     }
@@ -197,7 +197,7 @@ fn choice(verdicts: &[String]) -> Vec<String> {
 }
 
 /// The chain of one endpoint: the verdict, and the set of the clients that stay with it.
-fn lead(ruleset: &mut Ruleset, server: &Server, name: &str, endpoint: Endpoint) -> (String, Option<String>) {
+fn lead(ruleset: &mut Ruleset, server: &ServicePort, name: &str, endpoint: Endpoint) -> (String, Option<String>) {
     let Endpoint { ip, port } = endpoint;
     let chain = format!("to-{ip}-{port}-{name}");
     let mut rules = Vec::new();
@@ -218,7 +218,7 @@ fn lead(ruleset: &mut Ruleset, server: &Server, name: &str, endpoint: Endpoint) 
 }
 
 /// Unlike any other server's, and still readable in `nft list table`.
-fn name(server: &Server) -> String {
+fn name(server: &ServicePort) -> String {
     let full = format!("{}:{}:{}:{}", server.service, server.port_name, server.protocol.text(), server.port);
     let digest = crate::image::digest_of(full.as_bytes());
     let shown = full.chars().take(SERVICE_NAME_SHOWN);

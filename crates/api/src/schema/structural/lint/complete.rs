@@ -1,13 +1,13 @@
 //! Whatever is limited below `allOf` and its like must be said outside of it too.
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
-pub(super) fn check(schema: &Value, path: &str, problems: &mut Problems) {
+pub(super) fn check(schema: &Value, path: &str, problems: &mut FieldErrors) {
     logic(schema, schema, path, path, problems);
 }
 
 /// `limits`: where values are limited, at `there`; `schema`: what the same place is by structure, at `path`.
-fn logic(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut Problems) {
+fn logic(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut FieldErrors) {
     if limits["not"].is_object() {
         nested(&limits["not"], schema, path, &format!("{there}.not"), problems);
     }
@@ -18,7 +18,7 @@ fn logic(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut
     }
 }
 
-fn nested(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut Problems) {
+fn nested(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut FieldErrors) {
     logic(limits, schema, path, there, problems);
     if limits["items"].is_object() {
         let (path, there) = (format!("{path}.items"), format!("{there}.items"));
@@ -30,7 +30,7 @@ fn nested(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mu
     }
 }
 
-fn place(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut Problems) {
+fn place(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut FieldErrors) {
     if schema.is_null() {
         problems.required(path, &format!("because it is defined in {there}"));
     } else {

@@ -1,10 +1,10 @@
 //! Defaults of a schema: each must be what the schema allows where it stands, with nothing in it that would be pruned.
-use crate::problem::Problems;
 use crate::schema::structural::check;
 use crate::schema::structural::node::Node;
 use crate::schema::structural::prune;
+use crate::validation::errors::FieldErrors;
 
-pub(super) fn check(node: &Node, path: &str, problems: &mut Problems) {
+pub(super) fn check(node: &Node, path: &str, problems: &mut FieldErrors) {
     if let Some(default) = &node.default {
         let at = format!("{path}.default");
         let (mut pruned, mut gone) = (default.clone(), Vec::new());

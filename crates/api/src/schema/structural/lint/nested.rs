@@ -1,6 +1,6 @@
 //! Schemas below `allOf`, `anyOf`, `oneOf` and `not`: they limit values, and say nothing of what an object is made of.
-use crate::problem::Problems;
 use crate::schema::structural::node::pattern;
+use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
 /// Where a schema stands.
@@ -38,7 +38,7 @@ const STRUCTURE: [(&str, &str); 11] = [
 const UNDEFINED: [&str; 2] = ["x-kubernetes-list-type", "x-kubernetes-map-type"];
 
 /// What limits the values of a structural schema.
-pub(super) fn values(schema: &Value, path: &str, problems: &mut Problems) {
+pub(super) fn values(schema: &Value, path: &str, problems: &mut FieldErrors) {
     // The two forms in which the types of an int-or-string may be said again.
     let pair = either(&schema["anyOf"]);
     let first = either(&schema["allOf"][0]["anyOf"]);
@@ -49,7 +49,7 @@ fn either(any_of: &Value) -> bool {
     *any_of == json!([{"type": "integer"}, {"type": "string"}])
 }
 
-fn logic(schema: &Value, path: &str, pair: bool, first: bool, problems: &mut Problems) {
+fn logic(schema: &Value, path: &str, pair: bool, first: bool, problems: &mut FieldErrors) {
     for member in ["anyOf", "allOf", "oneOf"] {
         if member == "anyOf" && pair {
             continue;
@@ -70,7 +70,7 @@ fn logic(schema: &Value, path: &str, pair: bool, first: bool, problems: &mut Pro
     }
 }
 
-fn nested(schema: &Value, path: &str, pair: bool, problems: &mut Problems) {
+fn nested(schema: &Value, path: &str, pair: bool, problems: &mut FieldErrors) {
     logic(schema, path, pair, false, problems);
     if schema["items"].is_object() {
         nested(&schema["items"], &format!("{path}.items"), false, problems);

@@ -1,5 +1,5 @@
 //! What Kubernetes takes of OpenAPI v3, and how its own extensions go together.
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
@@ -15,11 +15,11 @@ struct Around<'a> {
     no_default: Option<&'a str>,
 }
 
-pub(super) fn check(schema: &Value, path: &str, problems: &mut Problems) {
+pub(super) fn check(schema: &Value, path: &str, problems: &mut FieldErrors) {
     place(schema, Around { root: true, meta: false, no_default: None }, path, problems);
 }
 
-fn place(schema: &Value, around: Around<'_>, path: &str, problems: &mut Problems) {
+fn place(schema: &Value, around: Around<'_>, path: &str, problems: &mut FieldErrors) {
     standard(schema, around, path, problems);
     let inner = Around { root: false, ..around };
     let additional = &schema["additionalProperties"];
@@ -56,7 +56,7 @@ fn place(schema: &Value, around: Around<'_>, path: &str, problems: &mut Problems
 }
 
 /// What OpenAPI has and Kubernetes does not take.
-fn standard(schema: &Value, around: Around<'_>, path: &str, problems: &mut Problems) {
+fn standard(schema: &Value, around: Around<'_>, path: &str, problems: &mut FieldErrors) {
     let kind = schema["type"].as_str().unwrap_or_default();
     if !kind.is_empty() && !TYPES.contains(&kind) {
         problems.unsupported(format!("{path}.type"), &schema["type"], &TYPES);
@@ -86,7 +86,7 @@ fn standard(schema: &Value, around: Around<'_>, path: &str, problems: &mut Probl
     }
 }
 
-fn extensions(schema: &Value, path: &str, problems: &mut Problems) {
+fn extensions(schema: &Value, path: &str, problems: &mut FieldErrors) {
     if schema["x-kubernetes-preserve-unknown-fields"] == false {
         let at = format!("{path}.x-kubernetes-preserve-unknown-fields");
         problems.invalid(at, &false.into(), "must be true or undefined");
@@ -112,7 +112,7 @@ fn extensions(schema: &Value, path: &str, problems: &mut Problems) {
 }
 
 /// Lists whose items are told apart.
-fn lists(schema: &Value, path: &str, problems: &mut Problems) {
+fn lists(schema: &Value, path: &str, problems: &mut FieldErrors) {
     let (kind, items) = (schema["x-kubernetes-list-type"].as_str(), &schema["items"]);
     let keys: Vec<&str> =
         schema["x-kubernetes-list-map-keys"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -146,7 +146,7 @@ fn lists(schema: &Value, path: &str, problems: &mut Problems) {
     }
 }
 
-fn map(schema: &Value, keys: &[&str], path: &str, problems: &mut Problems) {
+fn map(schema: &Value, keys: &[&str], path: &str, problems: &mut FieldErrors) {
     let items = &schema["items"];
     let at = format!("{path}.x-kubernetes-list-map-keys");
     if keys.is_empty() {

@@ -1,5 +1,5 @@
 //! What the root of a schema may say.
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
 /// Members at the root of a schema whose version has a status subresource, by their names in Go, which is how they are told.
@@ -28,7 +28,7 @@ const ALLOWED: [(&str, &str); 22] = [
     ("x-kubernetes-validations", "XValidations"),
 ];
 
-pub(super) fn check(schema: &Value, status: bool, path: &str, problems: &mut Problems) {
+pub(super) fn check(schema: &Value, status: bool, path: &str, problems: &mut FieldErrors) {
     if status {
         with_status(schema, path, problems);
     }
@@ -37,7 +37,7 @@ pub(super) fn check(schema: &Value, status: bool, path: &str, problems: &mut Pro
     }
 }
 
-fn with_status(schema: &Value, path: &str, problems: &mut Problems) {
+fn with_status(schema: &Value, path: &str, problems: &mut FieldErrors) {
     let kind = schema["type"].as_str().unwrap_or_default();
     if !kind.is_empty() && kind != "object" {
         let why =

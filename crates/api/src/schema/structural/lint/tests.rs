@@ -1,10 +1,10 @@
 //! What is said of schemas, a row a rule.
 use super::lint;
-use crate::problem::Problems;
+use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
 fn told(schema: &Value, status: bool) -> Vec<String> {
-    let mut problems = Problems::default();
+    let mut problems = FieldErrors::default();
     lint(schema, status, "s", &mut problems);
     problems.causes.into_iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
 }

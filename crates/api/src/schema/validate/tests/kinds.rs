@@ -422,7 +422,9 @@ fn scaling_and_budgets() {
 
 #[test]
 fn certificates() {
-    let pem = crate::base64::encode(b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n");
+    let pem = crate::format::base64::encode(
+        b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n",
+    );
     check(vec![(
         "CertificateSigningRequest",
         json!({"metadata": {"name": "a:b"}, "spec": {"request": pem, "usages": ["client auth"], "signerName": "example.com/s"}}),

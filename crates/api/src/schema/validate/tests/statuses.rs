@@ -94,14 +94,16 @@ fn a_job_tells_one_story() {
 
 #[test]
 fn who_decides_on_certificates() {
-    let pem = crate::base64::encode(b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n");
+    let pem = crate::format::base64::encode(
+        b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n",
+    );
     let request = |status: Value| json!({"metadata": {"name": "c"}, "spec": {"request": pem, "usages": ["client auth"], "signerName": "a.b/c"}, "status": status});
     let through = |subresource: &str, old: Value, new: Value| {
         let of = "CertificateSigningRequest";
         fields(update(kind(of), &read(of, request(old)), &read(of, request(new)), subresource))
     };
     let approved = json!({"conditions": [{"type": "Approved", "status": "True"}]});
-    let certificate = json!({"certificate": crate::base64::encode(b"-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n")});
+    let certificate = json!({"certificate": crate::format::base64::encode(b"-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n")});
     assert!(through("approval", json!({}), approved.clone()).is_empty());
     assert_eq!(through("status", json!({}), approved.clone()), ["status.conditions"]);
     assert_eq!(through("approval", approved, json!({})), ["status.conditions"]);

@@ -1,0 +1,89 @@
+//! A cluster of a few objects, for tests of plug-ins.
+use super::request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plugin, UserInfo};
+use super::{admit, validate};
+use crate::kind::Kind;
+use crate::object::{Object, Uid};
+use crate::revision::{Millis, Revision};
+use crate::status::Status;
+use serde_json::Value;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(super) struct FakeCluster {
+    objects: Vec<Arc<Object>>,
+}
+
+impl FakeCluster {
+    /// Puts an object into it; each is a second younger than the one before.
+    pub(super) fn with(mut self, resource: &str, value: &Value) -> Self {
+        let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default().to_owned();
+        let key = crate::object::key::Key::new(resource, &text("namespace"), &text("name"));
+        let mut value = value.clone();
+        let kind = kind(resource);
+        value["apiVersion"] = kind.api_version().into();
+        value["kind"] = (*kind.kind).into();
+        let body = crate::kinds::body(resource, &value).expect("an object");
+        let number = u64::try_from(self.objects.len()).expect("few") + 1;
+        self.objects.push(Arc::new(body.join(key, Uid(number.into()), Millis(number * 1_000), Revision(number))));
+        self
+    }
+
+    /// Both passes of some plug-ins over a new object.
+    pub(super) fn create(
+        &self,
+        plugins: &[&Plugin],
+        resource: &str,
+        object: &mut Value,
+    ) -> Result<AdmissionResponse, Status> {
+        self.ask(plugins, resource, "", None, object)
+    }
+
+    /// Both passes over a change through a subresource, or over a new object if there is no old one.
+    pub(super) fn ask(
+        &self,
+        plugins: &[&Plugin],
+        resource: &str,
+        subresource: &str,
+        old: Option<&Value>,
+        object: &mut Value,
+    ) -> Result<AdmissionResponse, Status> {
+        let kind = kind(resource);
+        let text = |member: &str| object["metadata"][member].as_str().unwrap_or_default().to_owned();
+        let (namespace, name) = (text("namespace"), text("name"));
+        let request = AdmissionRequest {
+            operation: if old.is_some() { Operation::Update } else { Operation::Create },
+            kind,
+            subresource,
+            namespace: &namespace,
+            name: &name,
+            user: UserInfo { name: "bob", groups: &[] },
+            dry_run: false,
+            old,
+            cluster: self,
+            may: &|_| true,
+        };
+        admit(plugins, &request, object)?;
+        validate(plugins, &request, object)
+    }
+}
+
+pub(super) fn kind(resource: &str) -> &'static Kind {
+    crate::kinds::builtin().iter().find(|kind| &*kind.resource == resource).expect("a kind")
+}
+
+impl ObjectReader for FakeCluster {
+    fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Arc<Object>> {
+        let is = |object: &&Arc<Object>| {
+            let key = &object.key;
+            (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name)
+        };
+        self.objects.iter().find(is).cloned()
+    }
+
+    fn list(&self, resource: &str, namespace: Option<&str>) -> Vec<Arc<Object>> {
+        let is = |object: &&Arc<Object>| {
+            &*object.key.resource == resource && namespace.is_none_or(|namespace| &*object.key.namespace == namespace)
+        };
+        self.objects.iter().filter(is).cloned().collect()
+    }
+}

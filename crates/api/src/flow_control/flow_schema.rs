@@ -1,0 +1,156 @@
+//! Which flow schema a request belongs to. It is asked schema by schema, in the order of their precedence.
+use crate::authorization::AuthorizationAttributes;
+use serde_json::Value;
+
+/// A schema, ready to be asked.
+#[derive(Clone, Debug)]
+pub struct FlowSchema {
+    pub name: String,
+    /// Lower comes first; of equals the lower name.
+    pub precedence: i64,
+    /// The level its requests are of.
+    pub level: String,
+    rules: Vec<Rule>,
+}
+
+type Words = Vec<Box<str>>;
+
+/// A PolicyRulesWithSubjects, read once so that a request compares only words.
+#[derive(Clone, Debug)]
+struct Rule {
+    subjects: Vec<Subject>,
+    resources: Vec<ResourceRule>,
+    /// Verbs and URLs of each non-resource rule.
+    paths: Vec<(Words, Words)>,
+}
+
+#[derive(Clone, Debug)]
+enum Subject {
+    User(Box<str>),
+    Group(Box<str>),
+    ServiceAccount { namespace: Box<str>, name: Box<str> },
+}
+
+#[derive(Clone, Debug)]
+struct ResourceRule {
+    verbs: Words,
+    groups: Words,
+    resources: Words,
+    namespaces: Words,
+    cluster_scope: bool,
+}
+
+/// Who asks.
+#[derive(Clone, Copy, Debug)]
+pub struct Who<'a> {
+    pub user: &'a str,
+    pub groups: &'a [Box<str>],
+}
+
+impl FlowSchema {
+    /// Of a FlowSchema.
+    #[must_use]
+    pub fn of(schema: &Value) -> Self {
+        let (meta, spec) = (&schema["metadata"], &schema["spec"]);
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        Self {
+            name: text(&meta["name"]),
+            precedence: spec["matchingPrecedence"].as_i64().unwrap_or(i64::MAX),
+            level: text(&spec["priorityLevelConfiguration"]["name"]),
+            rules: items(&spec["rules"]).map(Rule::of).collect(),
+        }
+    }
+
+    /// Whether what `who` attempts belongs to it.
+    #[must_use]
+    pub fn takes(&self, who: Who<'_>, attempt: &AuthorizationAttributes<'_>) -> bool {
+        self.rules.iter().any(|rule| rule.subjects.iter().any(|subject| subject.is(who)) && rule.covers(attempt))
+    }
+}
+
+impl Rule {
+    fn of(rule: &Value) -> Self {
+        let path = |rule: &Value| (words(&rule["verbs"]), words(&rule["nonResourceURLs"]));
+        Self {
+            subjects: items(&rule["subjects"]).filter_map(Subject::of).collect(),
+            resources: items(&rule["resourceRules"]).map(ResourceRule::of).collect(),
+            paths: items(&rule["nonResourceRules"]).map(path).collect(),
+        }
+    }
+
+    fn covers(&self, attempt: &AuthorizationAttributes<'_>) -> bool {
+        if attempt.path.is_empty() {
+            return self.resources.iter().any(|rule| rule.covers(attempt));
+        }
+        let below = |start: &str| start.ends_with('/') && attempt.path.starts_with(start);
+        let covers = |url: &str| matches(url, attempt.path) || url.strip_suffix('*').is_some_and(below);
+        self.paths.iter().any(|(verbs, urls)| has(verbs, attempt.verb) && urls.iter().any(|url| covers(url)))
+    }
+}
+
+impl Subject {
+    fn of(subject: &Value) -> Option<Self> {
+        let text = |member: &str, name: &str| subject[member][name].as_str().unwrap_or_default().into();
+        match subject["kind"].as_str()? {
+            "User" => Some(Self::User(text("user", "name"))),
+            "Group" => Some(Self::Group(text("group", "name"))),
+            "ServiceAccount" => Some(Self::ServiceAccount {
+                namespace: text("serviceAccount", "namespace"),
+                name: text("serviceAccount", "name"),
+            }),
+            _ => None,
+        }
+    }
+
+    fn is(&self, who: Who<'_>) -> bool {
+        match self {
+            Self::User(name) => matches(name, who.user),
+            Self::Group(name) => &**name == "*" || who.groups.contains(name),
+            Self::ServiceAccount { namespace, name } => {
+                let account = who.user.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
+                account.is_some_and(|account| account.0 == &**namespace && matches(name, account.1))
+            }
+        }
+    }
+}
+
+impl ResourceRule {
+    fn of(rule: &Value) -> Self {
+        Self {
+            verbs: words(&rule["verbs"]),
+            groups: words(&rule["apiGroups"]),
+            resources: words(&rule["resources"]),
+            namespaces: words(&rule["namespaces"]),
+            cluster_scope: rule["clusterScope"] == true,
+        }
+    }
+
+    fn covers(&self, attempt: &AuthorizationAttributes<'_>) -> bool {
+        let wanted = (attempt.resource, attempt.subresource);
+        let names = |known: &str| known == "*" || known.split_once('/').unwrap_or((known, "")) == wanted;
+        let placed = match attempt.namespace {
+            "" => self.cluster_scope,
+            namespace => has(&self.namespaces, namespace),
+        };
+        placed
+            && has(&self.verbs, attempt.verb)
+            && has(&self.groups, attempt.group)
+            && self.resources.iter().any(|known| names(known))
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn words(list: &Value) -> Words {
+    items(list).filter_map(Value::as_str).map(Into::into).collect()
+}
+
+fn matches(pattern: &str, wanted: &str) -> bool {
+    pattern == "*" || pattern == wanted
+}
+
+fn has(patterns: &[Box<str>], wanted: &str) -> bool {
+    patterns.iter().any(|pattern| matches(pattern, wanted))
+}

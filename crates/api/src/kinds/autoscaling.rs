@@ -1,0 +1,2 @@
+//! Kinds of the API group `autoscaling`.
+pub(crate) mod horizontal_pod_autoscaler;

@@ -1,0 +1,2 @@
+//! The kind HorizontalPodAutoscaler.
+pub(crate) mod v1;

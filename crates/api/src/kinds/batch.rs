@@ -1,0 +1,3 @@
+//! Kinds of the API group `batch`.
+pub mod cron_job;
+pub(crate) mod job;

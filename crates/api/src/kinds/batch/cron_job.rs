@@ -1,0 +1,2 @@
+//! The kind CronJob.
+pub mod schedule;

@@ -1,0 +1,3 @@
+//! The kind Job.
+pub(crate) mod policies;
+pub(crate) mod status;

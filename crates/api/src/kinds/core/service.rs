@@ -1,0 +1,2 @@
+//! The kind Service.
+pub(crate) mod validation;

@@ -1,0 +1,2 @@
+//! Kinds of the API group `events`.
+pub mod event;

@@ -1,0 +1,200 @@
+//! How Kubernetes words values in complaints, and small looks into JSON. It judges nothing by itself.
+use crate::status::Cause;
+use crate::validation::invalid::FieldErrors;
+use serde_json::Value;
+
+pub(crate) const IMMUTABLE: &str = "field is immutable";
+
+/// A text; absent and empty are the same.
+pub(crate) fn text<'a>(value: &'a Value, member: &str) -> &'a str {
+    value[member].as_str().unwrap_or_default()
+}
+
+/// A list; absent and empty are the same.
+pub(crate) fn items<'a>(value: &'a Value, member: &str) -> &'a [Value] {
+    value[member].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The members of a map; absent and empty are the same.
+pub(crate) fn members<'a>(value: &'a Value, member: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
+    value[member].as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value))
+}
+
+/// A whole number; absent and 0 are the same.
+pub(crate) fn number(value: &Value, member: &str) -> i64 {
+    value[member].as_i64().unwrap_or(0)
+}
+
+/// Complains of a name or value in every word that the check of it found.
+pub(crate) fn all(field: &str, value: &str, whys: Vec<String>, problems: &mut FieldErrors) {
+    for why in whys {
+        problems.invalid_text(field, value, &why);
+    }
+}
+
+/// As `Problems::invalid`, of a value that Kubernetes prints as Go writes it.
+pub(crate) fn invalid_shown(field: &str, shown: &str, why: &str, problems: &mut FieldErrors) {
+    let message = format!("Invalid value: {shown}: {why}");
+    problems.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
+}
+
+/// As `Problems::duplicate`, likewise.
+pub(crate) fn duplicate_shown(field: &str, shown: &str, problems: &mut FieldErrors) {
+    let message = format!("Duplicate value: {shown}");
+    problems.causes.push(Cause { reason: "FieldValueDuplicate", message, field: field.into() });
+}
+
+/// As `Problems::unsupported`, in the order in which Kubernetes names what it knows.
+pub(crate) fn one_of(field: &str, value: &str, known: &[&str], problems: &mut FieldErrors) {
+    if !known.contains(&value) {
+        let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
+        let message = format!("Unsupported value: {value:?}: supported values: {}", known.join(", "));
+        problems.causes.push(Cause { reason: "FieldValueNotSupported", message, field: field.into() });
+    }
+}
+
+/// A number that is there must not be negative.
+pub(crate) fn not_negative(value: &Value, path: &str, names: &[&str], problems: &mut FieldErrors) {
+    for name in names.iter().filter(|name| number(value, name) < 0) {
+        problems.invalid(at(path, name), &value[*name], "must be greater than or equal to 0");
+    }
+}
+
+/// Complains if a member is not what it was.
+pub(crate) fn immutable(old: &Value, new: &Value, path: &str, problems: &mut FieldErrors) {
+    if old != new {
+        problems.invalid(path, new, IMMUTABLE);
+    }
+}
+
+/// `map[string]string{"a":"b"}`.
+pub(crate) fn go_map(map: &Value) -> String {
+    match map.as_object() {
+        None => "map[string]string(nil)".into(),
+        Some(map) => {
+            let pairs = map.iter().map(|(key, value)| format!("{key:?}:{:?}", value.as_str().unwrap_or_default()));
+            format!("map[string]string{{{}}}", pairs.collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+fn go_texts(list: &Value) -> String {
+    match list.as_array() {
+        None => "[]string(nil)".into(),
+        Some(list) => {
+            let texts = list.iter().map(|text| format!("{:?}", text.as_str().unwrap_or_default()));
+            format!("[]string{{{}}}", texts.collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+/// `v1.LabelSelector{MatchLabels:…, MatchExpressions:…}`.
+pub(crate) fn go_selector(selector: &Value) -> String {
+    if selector.is_null() {
+        return "null".into();
+    }
+    let expressions = match selector["matchExpressions"].as_array() {
+        None => "[]v1.LabelSelectorRequirement(nil)".into(),
+        Some(list) => {
+            let one = |item: &Value| {
+                let (key, operator) = (text(item, "key"), text(item, "operator"));
+                let values = go_texts(&item["values"]);
+                format!("v1.LabelSelectorRequirement{{Key:{key:?}, Operator:{operator:?}, Values:{values}}}")
+            };
+            let list: Vec<String> = list.iter().map(one).collect();
+            format!("[]v1.LabelSelectorRequirement{{{}}}", list.join(", "))
+        }
+    };
+    let labels = go_map(&selector["matchLabels"]);
+    format!("v1.LabelSelector{{MatchLabels:{labels}, MatchExpressions:{expressions}}}")
+}
+
+/// `rbac.RoleRef{APIGroup:…, Kind:…, Name:…}`.
+pub(crate) fn go_role(role: &Value) -> String {
+    let (group, kind, name) = (text(role, "apiGroup"), text(role, "kind"), text(role, "name"));
+    format!("rbac.RoleRef{{APIGroup:{group:?}, Kind:{kind:?}, Name:{name:?}}}")
+}
+
+/// The path of a member; the object itself has none.
+pub(crate) fn at(path: &str, member: &str) -> String {
+    if path.is_empty() { member.to_owned() } else { format!("{path}.{member}") }
+}
+
+/// A text that must be there; what is missing is complained of.
+pub(crate) fn demanded<'a>(value: &'a Value, member: &str, path: &str, problems: &mut FieldErrors) -> &'a str {
+    let found = text(value, member);
+    if found.is_empty() {
+        problems.required(at(path, member), "");
+    }
+    found
+}
+
+/// A text that, where it is there, must be one of the known ones.
+pub(crate) fn known(value: &Value, member: &str, path: &str, known: &[&str], problems: &mut FieldErrors) {
+    let found = text(value, member);
+    if !found.is_empty() {
+        one_of(&at(path, member), found, known, problems);
+    }
+}
+
+/// A text that, where it is there, must pass a check of names.
+pub(crate) fn named(
+    value: &Value,
+    member: &str,
+    path: &str,
+    check: impl Fn(&str) -> Vec<String>,
+    problems: &mut FieldErrors,
+) {
+    let found = text(value, member);
+    if !found.is_empty() {
+        all(&at(path, member), found, check(found), problems);
+    }
+}
+
+/// A name that must be there and pass a check.
+pub(crate) fn demanded_name(
+    value: &Value,
+    member: &str,
+    path: &str,
+    check: impl Fn(&str) -> Vec<String>,
+    problems: &mut FieldErrors,
+) {
+    let found = demanded(value, member, path, problems);
+    if !found.is_empty() {
+        all(&at(path, member), found, check(found), problems);
+    }
+}
+
+/// The texts of a list.
+pub(crate) fn texts<'a>(value: &'a Value, member: &str) -> Vec<&'a str> {
+    items(value, member).iter().map(|item| item.as_str().unwrap_or_default()).collect()
+}
+
+pub(crate) const PORT_RANGE: &str = "must be between 1 and 65535, inclusive";
+
+/// The number of a port, at its path.
+pub(crate) fn port_number(value: &Value, path: impl Into<String>, problems: &mut FieldErrors) {
+    let number = value.as_i64().unwrap_or(0);
+    if !(1..=65_535).contains(&number) {
+        problems.invalid(path, &number.into(), PORT_RANGE);
+    }
+}
+
+/// Complains of something that has no value to show.
+pub(crate) fn invalid_whole(field: &str, why: &str, problems: &mut FieldErrors) {
+    let message = format!("Invalid value: {why}");
+    problems.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
+}
+
+/// The name of a storage or device driver.
+pub(crate) fn driver_name(own: &str, path: &str, problems: &mut FieldErrors) {
+    if own.is_empty() {
+        problems.required(path, "");
+        return;
+    }
+    if own.len() > 63 {
+        problems.too_long(path, 63);
+    }
+    let lower = own.to_lowercase();
+    all(path, own, crate::validation::names::subdomain(&lower), problems);
+}

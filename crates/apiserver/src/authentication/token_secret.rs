@@ -1,0 +1,71 @@
+//! Secrets that hold a token of a service account without an end. A Secret of that type is complete from its first write: each member
+//! has the key, so nobody need come after it. The token is good as long as the Secret holds it.
+use crate::authentication::claims::{Claims, Named};
+use crate::authentication::union::AuthenticationConfig;
+use crate::write::metadata;
+use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
+use api::object::Object;
+use api::status::Status;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use store::view::View;
+
+/// Whether `fill` signs a token for the Secret.
+#[must_use]
+pub fn lacks_token(secret: &Value) -> bool {
+    secret["type"] == TOKEN_SECRET && secret["data"]["token"].as_str().unwrap_or_default().is_empty()
+}
+
+/// Takes the token that was signed out of an answer: who may create Secrets may not therefore read them.
+pub fn hide_token(secret: &mut Value) {
+    if let Some(data) = secret["data"].as_object_mut() {
+        data.remove("token");
+    }
+}
+
+/// The Secret as its creator is shown it.
+///
+/// # Errors
+/// 500 if it cannot be an object, which it was.
+pub fn without_token(secret: &Object) -> Result<Arc<Object>, Status> {
+    let mut value = secret.value();
+    hide_token(&mut value);
+    let body = api::kinds::body(&secret.key.resource, &value).map_err(|why| Status::internal(why.to_string()))?;
+    Ok(Arc::new(body.join(secret.key.clone(), secret.uid, secret.created, secret.revision)))
+}
+
+/// Puts into a Secret of that type what it does not hold yet. One whose account is not there stays as it is.
+pub fn fill(view: &View, trust: &AuthenticationConfig, secret: &mut Value) {
+    if secret["type"] != TOKEN_SECRET {
+        return;
+    }
+    let (namespace, name) = (metadata::text(secret, "namespace").to_owned(), metadata::text(secret, "name").to_owned());
+    let account = secret["metadata"]["annotations"][ACCOUNT_NAME].as_str().unwrap_or_default().to_owned();
+    let Some(found) = view.get("serviceaccounts", &namespace, &account) else { return };
+    let uid = found.uid.to_string();
+    match secret["metadata"]["annotations"][ACCOUNT_UID].as_str().unwrap_or_default() {
+        "" => secret["metadata"]["annotations"][ACCOUNT_UID] = uid.as_str().into(),
+        // It was another's of this name.
+        known if known != uid => return,
+        _ => {}
+    }
+    if !secret["data"].is_object() {
+        secret["data"] = json!({});
+    }
+    let mut put = |member: &str, make: &dyn Fn() -> String| {
+        if secret["data"][member].as_str().unwrap_or_default().is_empty() {
+            secret["data"][member] = STANDARD.encode(make()).into();
+        }
+    };
+    put("namespace", &|| namespace.clone());
+    if !trust.authority_pem.is_empty() {
+        put("ca.crt", &|| trust.authority_pem.to_string());
+    }
+    put("token", &|| {
+        let account = Named { name: account.clone(), uid: uid.clone() };
+        let secret = Some(Named { name: name.clone(), uid: String::new() });
+        trust.signer.sign(&Claims { namespace: namespace.clone(), account, secret, ..Claims::default() }.to_value())
+    });
+}

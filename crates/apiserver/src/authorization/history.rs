@@ -1,0 +1,318 @@
+//! Who may read the past, and what of it is shown. Everything under `/asof/` needs `get moments.history.rutter.dev`; exact lists and watches
+//! need it only for revisions older than an hour. Namespaces that were made anew and the values of old Secrets are kept back.
+use crate::authorization;
+use crate::http::request::{Request, Response};
+use crate::identity::User;
+use crate::limits::{OPEN_PAST, SECRET_PAST};
+use crate::read::consistency;
+use crate::request::info::{self, RequestInfo};
+use crate::request::resource::ResourceRequest;
+use crate::state::ServerState;
+use crate::write::metadata;
+use api::as_of::Moment;
+use api::authorization::AuthorizationAttributes;
+use api::object::{Object, Uid};
+use api::rbac::rule::Rule;
+use api::revision::{Millis, Revision};
+use api::status::{Cause, Status};
+use hyper::Method;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use store::view::View;
+
+const GROUP: &str = "history.rutter.dev";
+const MOMENTS: &str = "moments";
+const SECRETS: &str = "secrets";
+/// The groups of access reviews and the like.
+const QUESTIONS: [&str; 2] = ["authorization.k8s.io", "authentication.k8s.io"];
+const READ: [&str; 3] = ["get", "list", "watch"];
+/// Marks a Secret of the past whose values are left out. No write may have it.
+const WITHHELD: &str = "history.rutter.dev/values-withheld";
+/// `kubectl apply` keeps the whole object there, values included.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const ROLES: &str = "reading the past needs this permission, which the roles admin and edit have";
+
+/// What somebody attempts who reads the past of `namespace`; empty: that of the whole cluster.
+fn moments(namespace: &str) -> AuthorizationAttributes<'_> {
+    AuthorizationAttributes {
+        verb: "get",
+        group: GROUP,
+        resource: MOMENTS,
+        namespace,
+        ..AuthorizationAttributes::default()
+    }
+}
+
+/// Whether the request only asks a question about permissions or identity: those are answered for the past too.
+#[must_use]
+pub fn review(method: &Method, target: &RequestInfo) -> bool {
+    *method == Method::POST && QUESTIONS.contains(&&*target.group)
+}
+
+/// # Errors
+/// 405 for a request that would change the past.
+pub fn reads(request: &Request, target: Option<&RequestInfo>) -> Result<(), Status> {
+    let reads = matches!(request.method, Method::GET | Method::HEAD);
+    if reads || target.is_some_and(|target| review(&request.method, target)) {
+        return Ok(());
+    }
+    Err(Status::new(405, "MethodNotAllowed", "the past cannot be changed: under /asof/ there is only reading"))
+}
+
+/// # Errors
+/// 403 that names the permission which `user` lacks to read the past where `attempt` reads.
+pub async fn may(room: &ServerState, user: &User, attempt: &AuthorizationAttributes<'_>) -> Result<(), Status> {
+    let moments = moments(attempt.namespace);
+    let answer = authorization::answer(room, user, &moments).await?;
+    answer.map(|_| ()).map_err(|_| authorization::refusal(user, &moments, ROLES))
+}
+
+/// Whether `user` may read the past of any namespace, and so see which kinds there were.
+#[must_use]
+pub fn anywhere(room: &ServerState, user: &User) -> bool {
+    let view = room.member().view();
+    authorization::authorize_at(room, &view, user, &moments("")).is_ok()
+        || room.policies.anywhere(&view, user, &moments(""))
+}
+
+/// Why `user` may do in the past what they may do today, or why not: for access reviews.
+///
+/// # Errors
+/// 503 if a refusal cannot be confirmed.
+pub async fn answer(
+    room: &ServerState,
+    user: &User,
+    attempt: &AuthorizationAttributes<'_>,
+) -> Result<Result<Arc<str>, String>, Status> {
+    let today = authorization::answer(room, user, attempt).await?;
+    if today.is_err() || QUESTIONS.contains(&attempt.group) || !attempt.path.is_empty() {
+        return Ok(today);
+    }
+    if !READ.contains(&attempt.verb) {
+        return Ok(Err("the past cannot be changed".into()));
+    }
+    if matches!(attempt.subresource, "log" | "exec" | "attach" | "portforward" | "proxy") {
+        return Ok(Err("a past pod has no streams".into()));
+    }
+    Ok(authorization::answer(room, user, &moments(attempt.namespace)).await?.map_err(|_| ROLES.into()))
+}
+
+/// Leaves of `rules`, which `user` has in `namespace`, what holds for the past too.
+#[must_use]
+pub fn rules(room: &ServerState, view: &View, user: &User, namespace: &str, rules: Vec<Rule>) -> Vec<Rule> {
+    let may = authorization::authorize_at(room, view, user, &moments(namespace)).is_ok();
+    let question =
+        |rule: &Rule| !rule.groups.is_empty() && rule.groups.iter().all(|group| QUESTIONS.contains(&&**group));
+    let left = rules.into_iter().filter_map(|mut rule| {
+        if question(&rule) {
+            return Some(rule);
+        }
+        let all = rule.verbs.iter().any(|verb| &**verb == "*");
+        rule.verbs = READ
+            .into_iter()
+            .filter(|verb| all || rule.verbs.iter().any(|had| &**had == *verb))
+            .map(Into::into)
+            .collect();
+        (!rule.verbs.is_empty() && (may || rule.resources.is_empty())).then_some(rule)
+    });
+    left.collect()
+}
+
+/// Whether the namespace that `attempt` reads is still the one of `past`, or `user` may read its past in all namespaces.
+async fn same_namespace(
+    room: &ServerState,
+    user: &User,
+    attempt: &AuthorizationAttributes<'_>,
+    past: &View,
+) -> Result<bool, Status> {
+    let uid = |view: &View| -> Option<Uid> { view.get("namespaces", "", attempt.namespace).map(|found| found.uid) };
+    let Some(then) = uid(past).filter(|_| !attempt.namespace.is_empty()) else { return Ok(true) };
+    if uid(&room.member().view()) == Some(then) {
+        return Ok(true);
+    }
+    let everywhere = AuthorizationAttributes { namespace: "", ..*attempt };
+    Ok(authorization::answer(room, user, &everywhere).await?.is_ok()
+        && authorization::answer(room, user, &moments("")).await?.is_ok())
+}
+
+/// The past that a request below `/asof/` reads.
+///
+/// # Errors
+/// As `read::past`; 403 if the namespace was another one then, and `user` may not read all.
+pub async fn at(
+    room: &ServerState,
+    moment: &Moment,
+    user: &User,
+    attempt: &AuthorizationAttributes<'_>,
+) -> Result<Arc<View>, Status> {
+    let past = consistency::past(room, moment).await?;
+    if same_namespace(room, user, attempt, &past).await? {
+        return Ok(past);
+    }
+    let why =
+        format!("the namespace {:?} of that time was deleted; only who may read all may read it", attempt.namespace);
+    Err(authorization::refusal(user, &AuthorizationAttributes { namespace: "", ..*attempt }, &why))
+}
+
+/// The newest revision so long ago.
+fn revision_before(room: &ServerState, ago: Duration) -> Revision {
+    let ago = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
+    room.member().revision_at(Millis(rt::wall().saturating_sub(ago)))
+}
+
+/// The oldest revision from which the caller may list and watch; 0 if all that is kept is theirs. An hour of the past is everybody's who may
+/// read the present.
+async fn oldest(
+    call: &ResourceRequest,
+    attempt: &AuthorizationAttributes<'_>,
+    revision: Revision,
+) -> Result<Revision, Status> {
+    let open = revision_before(&call.room, OPEN_PAST);
+    if revision >= open || authorization::answer(&call.room, &call.user, &moments(attempt.namespace)).await?.is_ok() {
+        return Ok(Revision(0));
+    }
+    Ok(open)
+}
+
+/// The view at a past revision for a list that asks for just that one; `None` if it is not kept, or not for the caller: they list anew.
+///
+/// # Errors
+/// 503 if the log cannot be read.
+pub async fn exact(call: &ResourceRequest, revision: Revision) -> Result<Option<Arc<View>>, Status> {
+    let attempt = crate::authorization::attributes::of(&call.target, "list", &[]);
+    if revision >= call.room.member().view().revision() {
+        return consistency::at(&call.room, revision).await;
+    }
+    if revision < oldest(call, &attempt, revision).await? {
+        return Ok(None);
+    }
+    let Some(view) = consistency::at(&call.room, revision).await? else { return Ok(None) };
+    let same = same_namespace(&call.room, &call.user, &attempt, &view).await?;
+    Ok(Some(view).filter(|_| same))
+}
+
+/// What a watch that begins at a past revision may tell.
+pub struct Reach {
+    /// It may not begin before this revision.
+    pub oldest: Revision,
+    /// When the namespace was created that it watches: an older object belonged to another one of that name.
+    pub namespace: Option<Millis>,
+}
+
+/// # Errors
+/// 503 if a refusal cannot be confirmed.
+pub async fn reach(call: &ResourceRequest, revision: Revision) -> Result<Reach, Status> {
+    let attempt = crate::authorization::attributes::of(&call.target, "watch", &[]);
+    let view = call.room.member().view();
+    if revision >= view.revision() {
+        return Ok(Reach { oldest: Revision(0), namespace: None });
+    }
+    let mut oldest = oldest(call, &attempt, revision).await?;
+    if &*call.kind.resource == SECRETS {
+        oldest = oldest.max(revision_before(&call.room, SECRET_PAST));
+    }
+    let everywhere = authorization::authorize_at(
+        &call.room,
+        &view,
+        &call.user,
+        &AuthorizationAttributes { namespace: "", ..attempt },
+    );
+    let namespace = view.get("namespaces", "", attempt.namespace).filter(|_| everywhere.is_err());
+    Ok(Reach { oldest, namespace: namespace.map(|found| found.created) })
+}
+
+/// Shows the objects of a view, and leaves out the values of old Secrets.
+pub struct Showing {
+    /// The present, if the view is so old that only those Secrets are shown whole which have not changed since.
+    present: Option<Arc<View>>,
+}
+
+impl Showing {
+    #[must_use]
+    pub fn of(call: &ResourceRequest, view: &View) -> Self {
+        let present = call.room.member().view();
+        let old = &*call.kind.resource == SECRETS
+            && view.revision() < present.revision()
+            && view.revision() < revision_before(&call.room, SECRET_PAST);
+        Self { present: old.then_some(present) }
+    }
+
+    /// # Errors
+    /// 500 if what is left of a Secret is no object, which would be a defect.
+    pub fn object(&self, object: &Arc<Object>) -> Result<Arc<Object>, Status> {
+        let Some(present) = &self.present else { return Ok(object.clone()) };
+        if present.get_key(&object.key).is_some_and(|now| now.revision == object.revision) {
+            return Ok(object.clone());
+        }
+        let body = api::kinds::body(&object.key.resource, &withheld(object.value()));
+        let body = body.map_err(|why| Status::internal(why.to_string()))?;
+        Ok(Arc::new(body.join(object.key.clone(), object.uid, object.created, object.revision)))
+    }
+}
+
+/// A Secret with its keys and without its values.
+fn withheld(mut secret: Value) -> Value {
+    for value in secret["data"].as_object_mut().into_iter().flat_map(|data| data.values_mut()) {
+        *value = "".into();
+    }
+    if !secret["metadata"]["annotations"].is_object() {
+        secret["metadata"]["annotations"] = json!({});
+    }
+    if let Some(annotations) = secret["metadata"]["annotations"].as_object_mut() {
+        annotations.remove(LAST_APPLIED);
+        annotations.insert(WITHHELD.into(), "true".into());
+    }
+    secret
+}
+
+/// # Errors
+/// 422 for a Secret that was read from the past without its values: it would empty the one that is there.
+pub fn whole(call: &ResourceRequest, secret: &Value) -> Result<(), Status> {
+    if secret["metadata"]["annotations"].get(WITHHELD).is_none() {
+        return Ok(());
+    }
+    let message =
+        "Forbidden: this Secret was read from the past, without its values; fill them in and remove the annotation";
+    let field = format!("metadata.annotations[{WITHHELD}]");
+    let cause = Cause { reason: "FieldValueForbidden", message: message.into(), field };
+    Err(metadata::invalid(&call.kind, metadata::text(secret, "name"), vec![cause]))
+}
+
+/// Whether the target is a moment: `GET /apis/history.rutter.dev/v1/moments/-15m` tells which revision that is.
+#[must_use]
+pub fn is_moment(target: &RequestInfo) -> bool {
+    (&*target.group, &*target.version, &*target.resource) == (GROUP, "v1", MOMENTS)
+        && !target.name.is_empty()
+        && target.subresource.is_empty()
+}
+
+/// The moment that the target names, as one revision.
+///
+/// # Errors
+/// 400 if it is none, or has not come; 410 if it is not kept any more.
+pub async fn moment(room: &ServerState, target: &RequestInfo) -> Result<Response, Status> {
+    let past =
+        consistency::past(room, &Moment::parse(&target.name).ok_or_else(|| info::no_moment(&target.name))?).await?;
+    let revision = past.revision().to_string();
+    let meta = json!({"name": target.name, "resourceVersion": revision});
+    let moment =
+        json!({"apiVersion": format!("{GROUP}/v1"), "kind": "Moment", "metadata": meta, "time": past.time().rfc3339()});
+    Ok(Response::value(200, &moment))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_withheld_secret_has_its_keys_and_no_value() {
+        let applied = r#"{"data":{"password":"c2VjcmV0"}}"#;
+        let secret = json!({"metadata": {"name": "s", "annotations": {LAST_APPLIED: applied, "mine": "x"}},
+            "data": {"password": "c2VjcmV0"}, "type": "Opaque"});
+        let want = json!({"metadata": {"name": "s", "annotations": {WITHHELD: "true", "mine": "x"}},
+            "data": {"password": ""}, "type": "Opaque"});
+        assert_eq!(withheld(secret), want);
+        assert_eq!(withheld(json!({"metadata": {"name": "s"}}))["metadata"]["annotations"][WITHHELD], "true");
+    }
+}

@@ -1,0 +1,5 @@
+//! Decodes request bodies, and encodes objects in the format that the client accepts.
+pub mod decode;
+pub mod negotiation;
+pub mod object;
+pub mod pretty;

@@ -1,0 +1,194 @@
+//! Everything that is no object: discovery, OpenAPI, version, health, metrics, and the cluster's own operations.
+use crate::authentication::issuer_discovery;
+use crate::authorization;
+use crate::discovery;
+use crate::discovery::openapi::{self, tagged};
+use crate::encoding::decode;
+use crate::encoding::negotiation::aggregated;
+use crate::encoding::pretty;
+use crate::handlers::operator::{Answer, Operation};
+use crate::http::request::{Content, JSON, Request, Response, TEXT};
+use crate::identity::User;
+use crate::metrics::page;
+use crate::request::info::Route;
+use crate::request::options::Parameters;
+use crate::state::{ServedKinds, ServerState};
+use api::authorization::AuthorizationAttributes;
+use api::kinds::registry::KindRegistry;
+use api::status::Status;
+use hyper::Method;
+use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderValue, VARY};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use store::view::View;
+
+/// Prometheus' text format.
+const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+
+/// A request whose path is no resource.
+pub struct Asked<'a> {
+    pub request: &'a Request,
+    pub user: &'a User,
+    pub path: &'a str,
+    pub query: &'a Parameters,
+    pub past: Option<Arc<View>>,
+}
+
+fn plain(path: &str) -> &str {
+    let trimmed = path.trim_end_matches('/');
+    if trimmed.is_empty() { "/" } else { trimmed }
+}
+
+/// The rule by which `user` may ask for a path that is no resource.
+///
+/// # Errors
+/// 403.
+pub async fn check(room: &ServerState, user: &User, method: &Method, path: &str) -> Result<Arc<str>, Status> {
+    let method = method.as_str().to_ascii_lowercase();
+    let verb = if matches!(&*method, "get" | "head") { "get" } else { &method };
+    authorization::authorize(
+        room,
+        user,
+        &AuthorizationAttributes { verb, path: plain(path), ..AuthorizationAttributes::default() },
+    )
+    .await
+}
+
+/// Answers a request that `check` has let pass.
+///
+/// # Errors
+/// 404, 405, or what an operation refuses.
+pub async fn answer(room: &Arc<ServerState>, route: Route, asked: Asked<'_>) -> Result<Response, Status> {
+    let read = matches!(asked.request.method, Method::GET | Method::HEAD);
+    let path = plain(asked.path);
+    if let Some(verb) = path.strip_prefix("/rutter/v1/") {
+        return operate(room, &asked, verb).await;
+    }
+    if !read {
+        return Err(crate::request::resource::not_allowed());
+    }
+    let served = room.served(asked.past.as_ref().unwrap_or(&room.member().view()));
+    match route {
+        Route::Groups { .. } | Route::Group { .. } | Route::Version { .. } => {
+            Ok(discovered(room, &served, &route, asked.request))
+        }
+        Route::Other(path) => match path.as_str() {
+            "/" => Ok(Response::json(200, pretty::text(&root(&served.kinds)))),
+            // For people, whoever asks: so Kubernetes has it.
+            "/version" => Ok(Response::json(200, pretty::text(&version()))),
+            "/openapi/v2" => Ok(openapi::v2(&served, asked.request)),
+            "/openapi/v3" => Ok(openapi::index(&served, asked.request)),
+            issuer_discovery::CONFIGURATION => Ok(issuer_discovery::configuration()),
+            issuer_discovery::KEYS => {
+                issuer_discovery::key_set(asked.request.header(ACCEPT), room.parts.trust.signer.key())
+            }
+            "/metrics" => Ok(Response::new(200, METRICS, Content::Whole(page::print(room).into()))),
+            "/healthz" | "/livez" | "/readyz" => Ok(health(room, &path, asked.query).await),
+            other if other.starts_with("/openapi/v3/") => {
+                let hash = asked.query.get("hash").filter(|_| asked.past.is_none());
+                Ok(openapi::v3(&served, asked.request, &other["/openapi/v3/".len()..], hash))
+            }
+            other if authorization::health(other) => Ok(health(room, other, asked.query).await),
+            _ => Ok(Response::page_not_found()),
+        },
+        Route::Resource(_) => Err(crate::request::resource::no_resource()),
+    }
+}
+
+fn discovered(room: &ServerState, served: &ServedKinds, route: &Route, request: &Request) -> Response {
+    let form = aggregated(request.header(ACCEPT));
+    let found = match (route, form) {
+        (Route::Groups { core }, Some(version)) => {
+            let list = served
+                .document(&format!("{version} {core}"), |kinds| Some(discovery::aggregated(kinds, *core, version)));
+            let media = format!("application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList");
+            let media = HeaderValue::from_str(&media).unwrap_or(JSON);
+            return tagged(request, list, media).with(VARY, "Accept").with(CACHE_CONTROL, "public");
+        }
+        (Route::Groups { core: true }, None) => Some(discovery::core_versions(&address(room))),
+        (Route::Groups { core: false }, None) => Some(discovery::groups(&served.kinds)),
+        (Route::Group { group }, _) => discovery::group(&served.kinds, group),
+        (Route::Version { group, version }, _) => discovery::resources(&served.kinds, group, version),
+        (Route::Resource(_) | Route::Other(_), _) => None,
+    };
+    found.map_or_else(Response::page_not_found, |value| Response::value(200, &value))
+}
+
+/// Where clients reach this member; empty if it does not say, or asked for any port.
+fn address(room: &ServerState) -> String {
+    let (member, members) = (room.member(), room.member().members());
+    let own = members.into_iter().find(|standing| standing.info.id == member.id()).map(|standing| standing.info.api);
+    own.filter(|address| !address.ends_with(":0")).unwrap_or_default()
+}
+
+fn root(kinds: &KindRegistry) -> Value {
+    let mut paths = vec!["/api".to_owned(), "/apis".to_owned()];
+    for group in kinds.groups() {
+        for version in kinds.versions(group) {
+            paths.push(if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") });
+        }
+        if !group.is_empty() {
+            paths.push(format!("/apis/{group}"));
+        }
+    }
+    paths.extend(
+        ["/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3", "/readyz", "/version"].map(str::to_owned),
+    );
+    paths.sort_unstable();
+    json!({"paths": paths})
+}
+
+/// `gitVersion` is what clients parse as semver, and compare with what they know.
+fn version() -> Value {
+    json!({"major": "1", "minor": "35", "gitVersion": concat!("v1.35.0+rutter-", env!("CARGO_PKG_VERSION")),
+        "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z", "goVersion": "none",
+        "compiler": "rustc", "platform": "linux/amd64", "emulationMajor": "1", "emulationMinor": "35",
+        "minCompatibilityMajor": "1", "minCompatibilityMinor": "34"})
+}
+
+async fn health(room: &ServerState, path: &str, query: &Parameters) -> Response {
+    let mut parts = path.trim_start_matches('/').splitn(2, '/');
+    let (probe, only) = (parts.next().unwrap_or_default(), parts.next());
+    let excluded: Vec<&str> = query.all("exclude").collect();
+    let mut checks = vec![("ping", true), ("log", true)];
+    if probe != "livez" {
+        // Ready is who can confirm with a majority that it is up to date.
+        let asked = ["consensus", "etcd"].iter().any(|name| !excluded.contains(name));
+        let sure = asked && room.member().linearizable().await.is_ok();
+        // It stands where others have etcd: who asks for that check by name means this one.
+        checks.extend([("consensus", sure), ("etcd", sure)]);
+        checks.push(("shutdown", !room.stopping()));
+    }
+    checks.retain(|(name, _)| !excluded.contains(name) && only.is_none_or(|only| only == *name));
+    if checks.is_empty() && only.is_some() {
+        return Response::page_not_found();
+    }
+    let well = checks.iter().all(|(_, well)| *well);
+    let mut text = String::new();
+    if query.has("verbose") || !well {
+        for (name, well) in checks {
+            text.push_str(&if well { format!("[+]{name} ok\n") } else { format!("[-]{name} failed\n") });
+        }
+        text.push_str(&format!("{probe} check {}\n", if well { "passed" } else { "failed" }));
+    } else {
+        text.push_str("ok");
+    }
+    Response::text(if well { 200 } else { 500 }, text)
+}
+
+async fn operate(room: &ServerState, asked: &Asked<'_>, verb: &str) -> Result<Response, Status> {
+    let Some(operator) = &room.parts.operator else { return Ok(Response::page_not_found()) };
+    let query = asked.query.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let operation = Operation {
+        actor: asked.user.name.clone(),
+        agent: asked.request.agent().into(),
+        verb: verb.to_owned(),
+        change: !matches!(asked.request.method, Method::GET | Method::HEAD),
+        query,
+        body: decode::plain(asked.request)?.unwrap_or_default(),
+    };
+    match operator.call(operation).await? {
+        Answer::Value(value) => Ok(Response::value(200, &value)),
+        Answer::Lines(lines) => Ok(Response::new(200, TEXT, Content::Pieces(lines))),
+    }
+}

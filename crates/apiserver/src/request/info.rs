@@ -1,0 +1,233 @@
+//! The grammar of paths: Kubernetes' request info (KEP-less; apiserver/pkg/endpoints/request), and `/asof/` before it.
+//! It knows no kinds: whether a resource exists is for others to say.
+use api::as_of::Moment;
+use api::status::Status;
+use hyper::Method;
+
+/// Where a path leads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// `/api`, `/apis`.
+    Groups {
+        core: bool,
+    },
+    /// `/apis/apps`.
+    Group {
+        group: String,
+    },
+    /// `/api/v1`, `/apis/apps/v1`.
+    Version {
+        group: String,
+        version: String,
+    },
+    Resource(RequestInfo),
+    /// Everything else, without its trailing slash: `/version`, `/healthz`.
+    Other(String),
+}
+
+/// An object, a collection, or something of an object.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RequestInfo {
+    pub group: String,
+    pub version: String,
+    pub resource: String,
+    /// Empty: all of them, or the resource has none.
+    pub namespace: String,
+    /// Empty: the collection.
+    pub name: String,
+    /// `status`, `log`; empty: the object itself.
+    pub subresource: String,
+    /// What follows a subresource, with its slash: the path of a proxy.
+    pub rest: String,
+    /// The old `/watch/` prefix.
+    pub watch_prefix: bool,
+}
+
+/// Reads a path; `None` if it is no path we could ever serve (bad escapes, too deep).
+#[must_use]
+pub fn parse(path: &str) -> Option<Route> {
+    let trimmed = path.trim_end_matches('/');
+    let mut parts = Vec::with_capacity(8);
+    for part in trimmed.split('/').skip(1) {
+        parts.push(unescape(part, false)?);
+    }
+    let (group, version, rest) = match parts.first().map(String::as_str) {
+        Some("api") => match parts.len() {
+            1 => return Some(Route::Groups { core: true }),
+            2 => return Some(Route::Version { group: String::new(), version: parts.swap_remove(1) }),
+            _ => (String::new(), parts[1].clone(), parts.split_off(2)),
+        },
+        Some("apis") => match parts.len() {
+            1 => return Some(Route::Groups { core: false }),
+            2 => return Some(Route::Group { group: parts.swap_remove(1) }),
+            3 => return Some(Route::Version { version: parts.swap_remove(2), group: parts.swap_remove(1) }),
+            _ => (parts[1].clone(), parts[2].clone(), parts.split_off(3)),
+        },
+        _ => return Some(Route::Other(if trimmed.is_empty() { "/".into() } else { trimmed.into() })),
+    };
+    target(group, version, rest).map(Route::Resource)
+}
+
+fn target(group: String, version: String, mut parts: Vec<String>) -> Option<RequestInfo> {
+    let mut target = RequestInfo { group, version, ..RequestInfo::default() };
+    if parts.first().is_some_and(|part| part == "watch") && parts.len() > 1 {
+        target.watch_prefix = true;
+        parts.remove(0);
+    }
+    // `namespaces/n/pods/p` is a pod, but `namespaces/n`, `namespaces/n/status` and `namespaces/n/finalize` are a namespace.
+    let own = parts.len() <= 2 || (parts.len() == 3 && matches!(parts[2].as_str(), "status" | "finalize"));
+    if parts[0] == "namespaces" && !own {
+        target.namespace = parts.remove(1);
+        parts.remove(0);
+    }
+    let mut parts = parts.into_iter();
+    target.resource = parts.next()?;
+    target.name = parts.next().unwrap_or_default();
+    target.subresource = parts.next().unwrap_or_default();
+    for part in parts {
+        target.rest.push('/');
+        target.rest.push_str(&part);
+    }
+    if target.resource == "namespaces" && target.group.is_empty() {
+        // The attributes of a namespace name it as its own namespace, as in Kubernetes.
+        target.namespace.clear();
+    }
+    let empty = target.resource.is_empty() || (target.name.is_empty() && !target.subresource.is_empty());
+    (!empty && (target.rest.is_empty() || target.subresource == "proxy")).then_some(target)
+}
+
+/// The path that led to `target`, cut behind its subresource: what leads there, and what follows, both as they were written.
+#[must_use]
+pub fn cut<'a>(path: &'a str, target: &RequestInfo) -> (&'a str, &'a str) {
+    let version = if target.group.is_empty() { 2 } else { 3 };
+    let place = usize::from(target.watch_prefix) + if target.namespace.is_empty() { 0 } else { 2 };
+    let slashes = version + place + 3;
+    path.split_at(path.match_indices('/').nth(slashes).map_or(path.len(), |(at, _)| at))
+}
+
+/// Takes `/asof/<moment>` off a path. `Err`: the moment is not one.
+///
+/// # Errors
+/// With what stood where a moment should.
+pub fn as_of(path: &str) -> Result<(Option<Moment>, &str), String> {
+    let Some(rest) = path.strip_prefix("/asof/") else { return Ok((None, path)) };
+    let (first, path) = match rest.split_once('/') {
+        Some((first, tail)) => (first, &rest[rest.len() - tail.len() - 1..]),
+        None => (rest, "/"),
+    };
+    let text = unescape(first, false).unwrap_or_default();
+    Ok((Some(Moment::parse(&text).ok_or_else(|| text.clone())?), path))
+}
+
+/// 400 for a text that is no moment.
+#[must_use]
+pub fn no_moment(text: &str) -> Status {
+    let example = "/asof/1200, /asof/2026-11-22T09:00:00Z or /asof/-15m";
+    Status::bad_request(format!("{text:?} is no moment; write a revision, an RFC 3339 time or an age: {example}"))
+}
+
+/// Percent-decoding; in a query `+` is a space.
+#[must_use]
+pub fn unescape(text: &str, query: bool) -> Option<String> {
+    if !text.contains(['%', '+']) {
+        return Some(text.to_owned());
+    }
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.bytes();
+    while let Some(byte) = rest.next() {
+        bytes.push(match byte {
+            b'%' => {
+                let (high, low) = (char::from(rest.next()?).to_digit(16)?, char::from(rest.next()?).to_digit(16)?);
+                u8::try_from(high * 16 + low).ok()?
+            }
+            b'+' if query => b' ',
+            other => other,
+        });
+    }
+    String::from_utf8(bytes).ok()
+}
+
+/// The verb that permissions speak of.
+#[must_use]
+pub fn verb(method: &Method, target: &RequestInfo, watch: bool) -> &'static str {
+    match *method {
+        Method::GET | Method::HEAD if watch || target.watch_prefix => "watch",
+        Method::GET | Method::HEAD if target.name.is_empty() => "list",
+        Method::GET | Method::HEAD => "get",
+        Method::POST => "create",
+        Method::PUT => "update",
+        Method::PATCH => "patch",
+        Method::DELETE if target.name.is_empty() => "deletecollection",
+        Method::DELETE => "delete",
+        _ => "",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(path: &str) -> [String; 6] {
+        match parse(path) {
+            Some(Route::Resource(t)) => [t.group, t.version, t.resource, t.namespace, t.name, t.subresource],
+            other => panic!("{path} led to {other:?}"),
+        }
+    }
+
+    #[test]
+    fn paths_lead_where_kubernetes_says() {
+        let table = [
+            ("/api/v1/pods", ["", "v1", "pods", "", "", ""]),
+            ("/api/v1/namespaces", ["", "v1", "namespaces", "", "", ""]),
+            ("/api/v1/namespaces/a", ["", "v1", "namespaces", "", "a", ""]),
+            ("/api/v1/namespaces/a/", ["", "v1", "namespaces", "", "a", ""]),
+            ("/api/v1/namespaces/a/finalize", ["", "v1", "namespaces", "", "a", "finalize"]),
+            ("/api/v1/namespaces/a/pods", ["", "v1", "pods", "a", "", ""]),
+            ("/api/v1/namespaces/a/pods/p/log", ["", "v1", "pods", "a", "p", "log"]),
+            ("/apis/apps/v1/namespaces/a/deployments/d/scale", ["apps", "v1", "deployments", "a", "d", "scale"]),
+            ("/apis/g.io/v1/things/t%2Fx", ["g.io", "v1", "things", "", "t/x", ""]),
+            ("/api/v1/watch/namespaces/a/pods", ["", "v1", "pods", "a", "", ""]),
+        ];
+        for (path, want) in table {
+            assert_eq!(target(path), want, "{path}");
+        }
+        assert_eq!(parse("/apis/"), Some(Route::Groups { core: false }));
+        assert_eq!(parse("/apis/apps/v1"), Some(Route::Version { group: "apps".into(), version: "v1".into() }));
+        assert_eq!(parse("/version/"), Some(Route::Other("/version".into())));
+        assert_eq!(parse("/"), Some(Route::Other("/".into())));
+        for bad in ["/api/v1/namespaces/a/pods/p/log/x", "/api/v1/pods/%zz", "/api/v1//x", "/api/v1/pods/%ff"] {
+            assert_eq!(parse(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn what_follows_a_subresource_is_as_it_was_written() {
+        for (path, follows) in [
+            ("/api/v1/namespaces/proxy-1/pods/proxy/proxy/proxy/a%2Fb/", "/proxy/a%2Fb/"),
+            ("/api/v1/nodes/proxy/proxy/", "/"),
+            ("/api/v1/namespaces/a/services/b/proxy", ""),
+        ] {
+            let Some(Route::Resource(target)) = parse(path) else { panic!("{path}") };
+            assert_eq!(cut(path, &target), (path.strip_suffix(follows).expect("its end"), follows));
+        }
+    }
+
+    #[test]
+    fn moments() {
+        assert_eq!(as_of("/asof/12/api"), Ok((Some(Moment::Revision(12)), "/api")));
+        assert_eq!(as_of("/asof/-1h30m/api/v1"), Ok((Some(Moment::Ago(5_400_000)), "/api/v1")));
+        assert_eq!(as_of("/asof/1970-01-01T00:00:01Z"), Ok((Some(Moment::At(1_000)), "/")));
+        assert_eq!(as_of("/api"), Ok((None, "/api")));
+        for bad in ["/asof//api", "/asof/-/api", "/asof/yesterday/api", "/asof/-99999999999999999d/x"] {
+            assert!(as_of(bad).is_err(), "{bad}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_path_panics(path in "[/a-z%0-9.]{0,60}") {
+            let _ = parse(&path);
+            let _ = as_of(&path);
+        }
+    }
+}

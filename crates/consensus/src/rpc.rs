@@ -1,0 +1,6 @@
+//! Requests between members: their encoding, transport and server.
+pub(crate) mod append_order;
+pub(crate) mod append_timeout;
+pub(crate) mod codec;
+pub(crate) mod server;
+pub(crate) mod transport;

@@ -1,0 +1,174 @@
+//! Join tokens in the cluster's own state: a Secret each, of the type and name that Kubernetes' bootstrap tokens have, but with a
+//! keyed hash in the place of the secret. Each lets in one machine.
+use api::command::{Change, Condition, Outcome, Write};
+use api::object::key::Key;
+use api::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
+use api::revision::Millis;
+use api::status::Status;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use consensus::Member;
+use link::authority::Authority;
+use link::error::LinkError;
+use link::token::{Kept, Role, Token};
+use serde_json::{Value, json};
+use store::view::View;
+
+use crate::submit::{Actor, command, submit};
+
+const NAMESPACE: &str = "kube-system";
+/// What the Secret holds of the machine that joined with the token: its name, and the hash of its public key.
+const USED_BY: &str = "used-by";
+const USED_KEY: &str = "used-key";
+
+fn key(id: &str) -> Key {
+    Key::new("secrets", NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
+}
+
+/// Makes a token and keeps its hash; for a member that takes the place of another, with that one's id.
+///
+/// # Errors
+/// If the log cannot be reached.
+pub(crate) async fn create(
+    member: &Member,
+    by: Actor<'_>,
+    authority: &Authority,
+    role: Role,
+    valid_ms: u64,
+    replaces: Option<u64>,
+) -> Result<Token, Status> {
+    let pin = authority.pin().map_err(|why| Status::internal(why.to_string()))?;
+    let expires = Millis(rt::wall().saturating_add(valid_ms));
+    // A secret: every bit unpredictable.
+    let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
+    let token = Token::make(role, secret, rt::random(), expires, pin);
+    let object = object(&token, &token.kept(&authority.token_key(), replaces));
+    let body = api::kinds::body("secrets", &object).map_err(|why| Status::internal(why.to_string()))?;
+    let writes = vec![Write { key: key(&token.id), condition: Condition::Absent, change: Change::Put(body) }];
+    let read = member.view().revision();
+    match submit(member, by, read, writes).await {
+        Ok(Outcome::Done { .. }) => Ok(token),
+        Ok(Outcome::Refused { .. }) => Err(Status::unavailable("another token has this id; ask again")),
+        Err(error) => Err(Status::unavailable(format!("the token was not kept: {error}"))),
+    }
+}
+
+fn object(token: &Token, kept: &Kept) -> Value {
+    let data = |text: &str| STANDARD.encode(text);
+    let mut object = json!({
+        "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
+        "metadata": {"namespace": NAMESPACE, "name": &*key(&token.id).name},
+        "data": {
+            "token-id": data(&token.id), JOIN_TOKEN_HASH: data(&kept.hash), "role": data(kept.role.text()),
+            "expiration": data(&kept.expires.rfc3339()),
+        },
+    });
+    if let Some(id) = kept.replaces {
+        object["data"]["replaces"] = data(&id.to_string()).into();
+    }
+    object
+}
+
+fn text(secret: &Value, member: &str) -> Option<String> {
+    String::from_utf8(STANDARD.decode(secret["data"][member].as_str()?).ok()?).ok()
+}
+
+/// What is kept of the token with this id.
+pub(crate) fn kept(view: &View, id: &str) -> Option<Kept> {
+    let secret = view.get_key(&key(id))?.value();
+    Some(Kept {
+        role: Role::parse(&text(&secret, "role")?)?,
+        expires: Millis::parse(&text(&secret, "expiration")?)?,
+        replaces: text(&secret, "replaces").and_then(|id| id.parse().ok()),
+        hash: text(&secret, JOIN_TOKEN_HASH)?,
+    })
+}
+
+/// Notes in the log that `name` joins with the token, over this public key (PEM). The same machine may ask again: its first answer may be lost.
+///
+/// # Errors
+/// If another machine has used it, or the log cannot be reached.
+pub(crate) async fn spend(
+    member: &Member,
+    view: &View,
+    token: &Token,
+    name: &str,
+    public_pem: &str,
+) -> Result<(), LinkError> {
+    let used = |by: &str| LinkError::Token(format!("it was used by {by}; make a new one with `rutter token`"));
+    let key = key(&token.id);
+    let secret = view.get_key(&key).ok_or_else(|| used("somebody"))?;
+    let (mut value, fingerprint) = (secret.value(), blake3::hash(public_pem.as_bytes()).to_hex().to_string());
+    if let Some(by) = text(&value, USED_BY) {
+        let same = by == name && text(&value, USED_KEY).as_deref() == Some(&fingerprint);
+        return if same { Ok(()) } else { Err(used(&by)) };
+    }
+    value["data"][USED_BY] = STANDARD.encode(name).into();
+    value["data"][USED_KEY] = STANDARD.encode(fingerprint).into();
+    let body = api::kinds::body("secrets", &value).map_err(|why| LinkError::Refused(why.to_string()))?;
+    let writes = vec![Write { key, condition: Condition::Revision(secret.revision), change: Change::Put(body) }];
+    let (actor, role) = (format!("system:bootstrap:{}", token.id), token.role.text());
+    let by = Actor { actor: &actor, agent: "rutter" };
+    match command(member, by, view.revision(), &format!("{role} {name} joins"), writes).await {
+        Ok(Outcome::Done { .. }) => Ok(()),
+        Ok(Outcome::Refused { .. }) => Err(used("another machine at the same moment")),
+        Err(why) => Err(LinkError::Refused(format!("the log cannot be written at the moment ({why}); try again"))),
+    }
+}
+
+/// The tokens that are kept, without what could be used.
+pub(crate) fn list(view: &View) -> Vec<Value> {
+    let names =
+        view.list("secrets", Some(NAMESPACE)).filter_map(|secret| secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX));
+    let shown = |id: &str| {
+        let kept = kept(view, id)?;
+        let used = text(&view.get_key(&key(id))?.value(), USED_BY);
+        Some(json!({"id": id, "role": kept.role.text(), "expires": kept.expires.rfc3339(), "usedBy": used}))
+    };
+    names.filter_map(shown).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BY: Actor<'_> = Actor { actor: "somebody", agent: "a test" };
+
+    #[tokio::test]
+    async fn a_token_is_kept_without_its_secret_and_known_again() {
+        let (member, now) = (Member::alone(), Millis(rt::wall()));
+        let authority = Authority::found("c", now).expect("founds");
+        let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
+        let of_place = create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
+        let (view, secret) = (member.view(), authority.token_key());
+        assert_eq!(kept(&view, &of_place.id).expect("kept").replaces, Some(7));
+        assert_eq!(of_place.check(kept(&view, &of_place.id).as_ref(), &secret, Role::Member, now), Ok(()));
+        assert_eq!(token.check(kept(&view, &token.id).as_ref(), &secret, Role::Node, now), Ok(()));
+        assert!(token.check(kept(&view, &token.id).as_ref(), &secret, Role::Member, now).is_err());
+        let printed = token.to_string();
+        let secret = printed.split('.').nth(3).expect("a secret");
+        let stored = String::from_utf8_lossy(&view.get_key(&key(&token.id)).expect("kept").bytes).into_owned();
+        assert!(!stored.contains(secret) && !stored.contains(&STANDARD.encode(secret)));
+        let shown = json!({"id": token.id, "role": "node", "expires": token.expires.rfc3339(), "usedBy": null});
+        assert!(list(&view).contains(&shown));
+        assert_eq!(kept(&view, "zzzzzz"), None);
+    }
+
+    #[tokio::test]
+    async fn a_token_lets_in_one_machine() {
+        let member = Member::alone();
+        let authority = Authority::found("c", Millis(rt::wall())).expect("founds");
+        let token = create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
+        let before = member.view();
+        let spend = async |view: &View, name: &str, key: &str| spend(&member, view, &token, name, key).await;
+        assert_eq!(spend(&before, "m2", "a key").await, Ok(()));
+        assert_eq!(spend(&member.view(), "m2", "a key").await, Ok(()), "the answer may have been lost");
+        // By another, with another key, and by one that saw the token before it was used.
+        for (view, name, key) in [(&member.view(), "m3", "a key"), (&member.view(), "m2", "b"), (&before, "m3", "b")] {
+            let told = spend(view, name, key).await.expect_err("it is used").to_string();
+            assert!(told.contains("it was used by"), "{told}");
+        }
+        let list = list(&member.view());
+        assert_eq!(list[0]["usedBy"], "m2");
+    }
+}

@@ -1,0 +1,14 @@
+//! Code that several controllers share.
+pub mod controller;
+pub(crate) mod controller_revisions;
+pub(crate) mod events;
+pub(crate) mod failure_backoff;
+pub(crate) mod objects;
+pub(crate) mod owner_lookup;
+pub(crate) mod owner_references;
+pub(crate) mod pods;
+pub(crate) mod quota;
+pub(crate) mod retry_rejected;
+pub(crate) mod selectors;
+pub(crate) mod service_endpoints;
+pub(crate) mod writes;

@@ -1,0 +1,62 @@
+//! From a kind, as owner references name it, to the resource under which its objects are kept.
+use crate::limits::OWNER_NAMESPACES;
+use api::object::Object;
+use api::object::key::Key;
+use api::unstructured::text;
+use serde_json::Value;
+use std::sync::Arc;
+use store::view::View;
+
+/// The object that `reference` (of an object in `namespace`) names, if it is there under the same uid.
+pub(crate) enum OwnerLookup<'a> {
+    There(&'a Arc<Object>),
+    Gone,
+    /// Nobody knows the kind: it may be there.
+    Unknown,
+    /// An object of the cluster cannot have an owner in a namespace, and is not deleted for want of one.
+    Invalid,
+}
+
+/// Finds what an owner reference names.
+pub(crate) fn find<'a>(view: &'a View, namespace: &str, reference: &Value) -> OwnerLookup<'a> {
+    let Some((resource, namespaced)) = resource(view, reference) else { return OwnerLookup::Unknown };
+    if namespaced && namespace.is_empty() {
+        return OwnerLookup::Invalid;
+    }
+    let there = view.get(&resource, if namespaced { namespace } else { "" }, text(reference, "/name"));
+    there.filter(|object| is(object, reference)).map_or(OwnerLookup::Gone, OwnerLookup::There)
+}
+
+/// Its key, were it there.
+pub(crate) fn key(view: &View, namespace: &str, reference: &Value) -> Option<Key> {
+    let (resource, namespaced) = resource(view, reference)?;
+    let valid = !namespaced || !namespace.is_empty();
+    valid.then(|| Key::new(&resource, if namespaced { namespace } else { "" }, text(reference, "/name")))
+}
+
+/// Whether what an owner reference names is in some namespace, of which at most `OWNER_NAMESPACES` are looked at.
+pub(crate) fn anywhere(view: &View, reference: &Value) -> bool {
+    let Some((resource, true)) = resource(view, reference) else { return false };
+    let mut namespaces = view.namespaces(&resource).take(OWNER_NAMESPACES);
+    namespaces.any(|namespace| {
+        view.get(&resource, namespace, text(reference, "/name")).is_some_and(|object| is(object, reference))
+    })
+}
+
+fn is(object: &Object, reference: &Value) -> bool {
+    object.uid.to_string() == text(reference, "/uid")
+}
+
+/// The resource of the kind that an owner reference names, and whether it is namespaced: a built-in one, or of a CustomResourceDefinition.
+fn resource(view: &View, reference: &Value) -> Option<(String, bool)> {
+    let group = text(reference, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
+    let kind = text(reference, "/kind");
+    if let Some(known) = api::kinds::builtin().iter().find(|known| *known.group == *group && *known.kind == *kind) {
+        return Some((known.resource.to_string(), known.namespaced));
+    }
+    let custom = view.list("customresourcedefinitions.apiextensions.k8s.io", None).map(|definition| definition.value());
+    let mut named =
+        custom.filter(|value| text(value, "/spec/group") == group && text(value, "/spec/names/kind") == kind);
+    let value = named.next()?;
+    Some((format!("{}.{group}", text(&value, "/spec/names/plural")), text(&value, "/spec/scope") == "Namespaced"))
+}

@@ -1,0 +1,206 @@
+//! A pod and its containers in the words of the runtime. Pure.
+use super::resolver::{self, Cluster};
+use crate::pod::resources::{Qos, memory_bytes, pod_limits, qos, quota, shares};
+use crate::pod::spec::{Container, Pod, SecurityProfile};
+use crate::runtime::{ContainerSpec, HostPort, Mount, Profile, SandboxSpec};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// Characters of a host name without a domain.
+const HOSTNAME_MAX: usize = 63;
+
+/// Where the logs of a pod's containers stand below `logs`.
+#[must_use]
+pub(crate) fn log_dir(logs: &Path, pod: &Pod) -> PathBuf {
+    logs.join(format!("{}_{}_{}", pod.metadata.namespace, pod.metadata.name, pod.metadata.uid))
+}
+
+/// The pod's sandbox.
+///
+/// # Errors
+/// If the pod's host name is too long for the kernel.
+pub(crate) fn sandbox(pod: &Pod, attempt: u32, logs: &Path, cluster: &Cluster) -> Result<SandboxSpec, String> {
+    let (meta, spec) = (&pod.metadata, &pod.spec);
+    let (hostname, names) = host_names(pod, &cluster.domain)?;
+    let sidecars = spec.init_containers.iter().filter(|container| container.sidecar());
+    let ports = sidecars.chain(&spec.containers).flat_map(|container| &container.ports);
+    Ok(SandboxSpec {
+        uid: meta.uid.clone(),
+        name: meta.name.clone(),
+        namespace: meta.namespace.clone(),
+        attempt,
+        hostname: if spec.host_network { String::new() } else { hostname },
+        names,
+        host_aliases: spec.host_aliases.iter().map(|alias| (alias.ip.clone(), alias.hostnames.clone())).collect(),
+        host_network: spec.host_network,
+        host_pid: spec.host_pid,
+        host_ipc: spec.host_ipc,
+        share_processes: spec.share_process_namespace,
+        privileged: spec.init_containers.iter().chain(&spec.containers).any(|one| one.security_context.privileged),
+        log_dir: log_dir(logs, pod),
+        dns: resolver::of(pod, cluster).0,
+        cgroup: format!("pod{}", meta.uid),
+        limits: pod_limits(&spec.resources),
+        ports: if spec.host_network {
+            Vec::new()
+        } else {
+            ports
+                .filter(|port| port.host_port != 0)
+                .map(|port| HostPort {
+                    host: port.host_port,
+                    container: port.container_port,
+                    protocol: port.protocol.to_lowercase(),
+                    address: port.host_ip.clone(),
+                })
+                .collect()
+        },
+        sysctls: spec.security_context.sysctls.iter().map(|one| (one.name.clone(), one.value.clone())).collect(),
+        labels: meta.labels.clone(),
+        annotations: meta.annotations.clone(),
+    })
+}
+
+/// The pod's host name, and its names in `/etc/hosts` (kubelet: `GeneratePodHostNameAndDomain`, `GetNodenameForKernel`).
+fn host_names(pod: &Pod, domain: &str) -> Result<(String, Vec<String>), String> {
+    let (meta, spec) = (&pod.metadata, &pod.spec);
+    let named = if spec.hostname.is_empty() { &meta.name } else { &spec.hostname };
+    let short: String = spec.hostname_override.as_ref().unwrap_or(named).chars().take(HOSTNAME_MAX).collect();
+    let short = short.trim_end_matches(['-', '.']).to_owned();
+    if spec.subdomain.is_empty() || spec.hostname_override.is_some() {
+        return Ok((short.clone(), vec![short]));
+    }
+    let full = format!("{short}.{}.{}.svc.{domain}", spec.subdomain, meta.namespace);
+    match spec.set_hostname_as_fqdn {
+        true if full.len() > HOSTNAME_MAX + 1 => {
+            Err(format!("setHostnameAsFQDN: {full} has {} characters; a host name has at most 64", full.len()))
+        }
+        true => Ok((full.clone(), vec![full, short])),
+        false => Ok((short.clone(), vec![full, short])),
+    }
+}
+
+/// How one container is to be started.
+pub(crate) struct Start<'a> {
+    pub(crate) attempt: u32,
+    pub(crate) level: u32,
+    pub(crate) env: Vec<(String, String)>,
+    pub(crate) mounts: Vec<Mount>,
+    pub(crate) cluster: &'a Cluster,
+}
+
+#[must_use]
+pub(crate) fn container(pod: &Pod, container: &Container, start: Start<'_>) -> ContainerSpec {
+    let (own, all) = (&container.security_context, &pod.spec.security_context);
+    let known: BTreeMap<String, String> = start.env.iter().cloned().collect();
+    let expanded = |words: &[String]| words.iter().map(|word| crate::pod::env::expand(word, &known)).collect();
+    let mut groups = all.supplemental_groups.clone();
+    groups.extend(all.fs_group);
+    ContainerSpec {
+        name: container.name.clone(),
+        attempt: start.attempt,
+        level: start.level,
+        image: container.image.clone(),
+        resources: serde_json::to_value(&container.resources).unwrap_or_default(),
+        command: expanded(&container.command),
+        args: expanded(&container.args),
+        working_dir: container.working_dir.clone(),
+        mounts: start.mounts,
+        user: own.run_as_user.or(all.run_as_user),
+        group: own.run_as_group.or(all.run_as_group),
+        groups,
+        groups_strict: all.supplemental_groups_policy == "Strict",
+        target: container.target_container_name.clone(),
+        must_not_be_root: own.run_as_non_root.or(all.run_as_non_root).unwrap_or(false),
+        privileged: own.privileged,
+        read_only_root: own.read_only_root_filesystem,
+        no_new_privileges: own.allow_privilege_escalation == Some(false),
+        capabilities_add: own.capabilities.add.clone(),
+        capabilities_drop: own.capabilities.drop.clone(),
+        seccomp: own.seccomp_profile.as_ref().or(all.seccomp_profile.as_ref()).map(profile),
+        cpu_shares: shares(&container.resources),
+        cpu_quota: quota(&container.resources),
+        memory_bytes: memory_bytes(&container.resources.limits).and_then(|bytes| i64::try_from(bytes).ok()),
+        oom_score: oom_score(pod, container, start.cluster.memory_bytes),
+        tty: container.tty,
+        stdin: container.stdin,
+        stdin_once: container.stdin_once,
+        stop_signal: container.lifecycle.stop_signal.clone(),
+        termination_path: container.termination_message_path.clone().unwrap_or_else(|| "/dev/termination-log".into()),
+        termination_log: container.termination_message_policy == "FallbackToLogsOnError",
+        log_path: PathBuf::from(&container.name).join(format!("{}.log", start.attempt)),
+        env: start.env,
+    }
+}
+
+fn profile(asked: &SecurityProfile) -> Profile {
+    match asked.kind.as_str() {
+        "RuntimeDefault" => Profile::RuntimeDefault,
+        "Localhost" => Profile::Localhost(asked.localhost_profile.clone()),
+        _ => Profile::Unconfined,
+    }
+}
+
+/// Who is ended first when memory runs out: kubelet's scores (`GetContainerOOMScoreAdjust`).
+fn oom_score(pod: &Pod, container: &Container, memory: u64) -> i32 {
+    match qos(pod) {
+        Qos::Guaranteed => -997,
+        Qos::BestEffort => 1_000,
+        Qos::Burstable => {
+            let asked = memory_bytes(&container.resources.requests).unwrap_or(0);
+            let share = asked.saturating_mul(1_000).checked_div(memory).unwrap_or(0).min(998);
+            (1_000 - i32::try_from(share).unwrap_or(998)).clamp(3, 999)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn pod(spec: serde_json::Value) -> Pod {
+        let mut spec = spec;
+        if spec["containers"].is_null() {
+            spec["containers"] = json!([{"name": "c"}]);
+        }
+        Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec})).expect("a pod")
+    }
+
+    #[test]
+    fn host_names_follow_the_pod() {
+        let names = |spec| host_names(&pod(spec), "cluster.local");
+        let made = |name: &str, names: &[&str]| Ok((name.to_owned(), names.iter().map(|&name| name.into()).collect()));
+        let full = "h.s.d.svc.cluster.local";
+        assert_eq!(names(json!({})), made("p", &["p"]));
+        assert_eq!(names(json!({"hostname": "h"})), made("h", &["h"]));
+        assert_eq!(names(json!({"hostname": "h", "subdomain": "s"})), made("h", &[full, "h"]));
+        let mut spec = json!({"hostname": "h", "subdomain": "s", "setHostnameAsFQDN": true});
+        assert_eq!(names(spec.clone()), made(full, &[full, "h"]));
+        spec["subdomain"] = "s".repeat(50).into();
+        assert!(names(spec.clone()).expect_err("too long").contains("at most 64"));
+        spec["hostnameOverride"] = format!("{}.x", "o".repeat(62)).into();
+        assert_eq!(names(spec), made(&"o".repeat(62), &[&"o".repeat(62)]), "cut off, and no domain");
+    }
+
+    #[test]
+    fn host_ports_of_sidecars_are_open_too() {
+        let port = |number: u16| json!([{"containerPort": 80, "hostPort": number, "hostIP": "127.0.0.1", "protocol": "SCTP"}, {"containerPort": 81}]);
+        let pod = pod(json!({"containers": [{"name": "c", "ports": port(1)}], "initContainers": [
+            {"name": "sidecar", "restartPolicy": "Always", "ports": port(2)}, {"name": "init", "ports": port(3)}]}));
+        let made = sandbox(&pod, 0, Path::new("/"), &Cluster::default()).expect("a sandbox");
+        let port = |host| HostPort { host, container: 80, protocol: "sctp".into(), address: "127.0.0.1".into() };
+        assert_eq!(made.ports, [port(2), port(1)]);
+    }
+
+    #[test]
+    fn commands_are_expanded_and_memory_is_scored() {
+        let pod = pod(
+            json!({"containers": [{"name": "c", "args": ["$(A)-$(B)"], "resources": {"requests": {"memory": "1Gi"}}}]}),
+        );
+        let cluster = Cluster { memory_bytes: 4 << 30, ..Cluster::default() };
+        let start =
+            Start { attempt: 3, level: 0, env: vec![("A".into(), "1".into())], mounts: vec![], cluster: &cluster };
+        let made = container(&pod, &pod.spec.containers[0], start);
+        assert_eq!((made.args[0].as_str(), made.oom_score, made.log_path.to_str()), ("1-$(B)", 750, Some("c/3.log")));
+    }
+}

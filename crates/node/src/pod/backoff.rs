@@ -1,0 +1,134 @@
+//! When to try again: the back-off of containers, pulls and makings. Pure arithmetic.
+use super::observed::{ContainerRun, Exit, Failure, Sandbox};
+use super::spec::{Container, Pod, RestartPolicy};
+use crate::limits::{
+    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PULL_WAIT_FIRST, PULL_WAIT_MAX, RESTART_FORGIVEN_AFTER, RESTART_WAIT_FIRST,
+    RESTART_WAIT_MAX,
+};
+
+/// Whether an ended container is to run again: by its own rules, its own policy, or the pod's. Init containers run until they have
+/// succeeded, ephemeral ones once.
+#[must_use]
+pub fn again(pod: &Pod, container: &Container, exit: &Exit) -> bool {
+    let of = |list: &[Container]| list.iter().any(|one| one.name == container.name);
+    if of(&pod.spec.ephemeral_containers) {
+        return false;
+    }
+    if container.restart_policy_rules.iter().any(|rule| rule.exit_codes.hold(exit.code)) {
+        return true;
+    }
+    let inherited = match pod.spec.restart_policy {
+        RestartPolicy::Always if of(&pod.spec.init_containers) => RestartPolicy::OnFailure,
+        policy => policy,
+    };
+    match container.restart_policy.unwrap_or(inherited) {
+        RestartPolicy::Always => true,
+        RestartPolicy::OnFailure => exit.code != 0,
+        RestartPolicy::Never => false,
+    }
+}
+
+/// When the next attempt may start. The first restart is at once, then 10 s, doubling to 300 s.
+#[must_use]
+pub fn due(attempt: &ContainerRun, exit: &Exit) -> u64 {
+    if forgiven(exit) || attempt.level == 0 {
+        return exit.finished;
+    }
+    exit.finished + doubling(RESTART_WAIT_FIRST, RESTART_WAIT_MAX, attempt.level - 1)
+}
+
+/// The level of the attempt after this one.
+#[must_use]
+pub fn level_after(attempt: &ContainerRun, exit: &Exit) -> u32 {
+    if forgiven(exit) { 1 } else { attempt.level.saturating_add(1) }
+}
+
+fn forgiven(exit: &Exit) -> bool {
+    exit.finished.saturating_sub(exit.started) >= RESTART_FORGIVEN_AFTER
+}
+
+/// When a failed pull may be tried again.
+#[must_use]
+pub fn pull_due(failure: &Failure) -> u64 {
+    failure.at + doubling(PULL_WAIT_FIRST, PULL_WAIT_MAX, failure.count.saturating_sub(1))
+}
+
+/// When a failed making may be tried again.
+#[must_use]
+pub fn make_due(failure: &Failure) -> u64 {
+    failure.at + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, failure.count.saturating_sub(1))
+}
+
+/// When a lost sandbox may be replaced: the more sandboxes the pod has had, the longer each must have lived.
+#[must_use]
+pub fn sandbox_due(lost: &Sandbox, now: u64) -> u64 {
+    // The clock may have been set back since.
+    lost.created.min(now) + if lost.created > now { 0 } else { doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, lost.attempt) }
+}
+
+/// `first` doubled `times` times, at most `most`.
+#[must_use]
+pub fn doubling(first: u64, most: u64, times: u32) -> u64 {
+    first.saturating_mul(1_u64.checked_shl(times.min(32)).unwrap_or(u64::MAX)).min(most)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pod::observed::State;
+    use serde_json::json;
+
+    #[test]
+    fn waits_double_from_ten_seconds_to_five_minutes_and_are_forgiven() {
+        let exit = |ran: u64| Exit {
+            code: 1,
+            signal: 0,
+            reason: "Error".into(),
+            message: String::new(),
+            started: 0,
+            finished: ran,
+        };
+        let attempt = |level| ContainerRun {
+            id: "c".into(),
+            sandbox: "s".into(),
+            attempt: level,
+            level,
+            image_id: String::new(),
+            limits: None,
+            resources: serde_json::Value::Null,
+            user: serde_json::Value::Null,
+            state: State::Exited(exit(1)),
+        };
+        let waits: Vec<_> = (0..9).map(|level| due(&attempt(level), &exit(1)) - 1).collect();
+        assert_eq!(waits, [0, 10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000, 300_000]);
+        assert_eq!(due(&attempt(8), &exit(600_000)), 600_000);
+        assert_eq!((level_after(&attempt(8), &exit(600_000)), level_after(&attempt(8), &exit(5))), (1, 9));
+    }
+
+    #[test]
+    fn a_container_follows_its_rules_then_its_policy_then_the_pods() {
+        let rules = json!([{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]);
+        let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"restartPolicy": "Always",
+            "initContainers": [{"name": "init"}, {"name": "once", "restartPolicy": "Never"}, {"name": "side", "restartPolicy": "Always"}],
+            "containers": [{"name": "main"}, {"name": "never", "restartPolicy": "Never"},
+                {"name": "ruled", "restartPolicy": "Never", "restartPolicyRules": rules}],
+            "ephemeralContainers": [{"name": "debug"}]}});
+        let pod = Pod::read(&pod).expect("a pod");
+        let exit =
+            |code| Exit { code, signal: 0, reason: String::new(), message: String::new(), started: 0, finished: 0 };
+        for (name, codes) in [
+            ("init", vec![1, 42]),
+            ("once", vec![]),
+            ("side", vec![0, 1, 42]),
+            ("main", vec![0, 1, 42]),
+            ("never", vec![]),
+            ("ruled", vec![42]),
+            ("debug", vec![]),
+        ] {
+            let container = pod.container(name).expect("there");
+            let restarted: Vec<i32> =
+                [0, 1, 42].into_iter().filter(|code| again(&pod, container, &exit(*code))).collect();
+            assert_eq!(restarted, codes, "{name}");
+        }
+    }
+}

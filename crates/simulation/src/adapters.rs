@@ -1,0 +1,10 @@
+//! Simulated implementations of the interfaces to disk, network, container runtime and volumes.
+pub mod disk;
+pub mod machine;
+pub mod network;
+pub mod pod_network;
+pub mod quic;
+pub mod runtime;
+pub mod services;
+pub mod sessions;
+pub mod volumes;
