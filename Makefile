@@ -14,10 +14,11 @@ export CARGO_TARGET_DIR := $(TARGET)
 help:          ## what can be made
 	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /  make \1\t/' | expand -t 21
 
+# The tests need the feature. With it, this build and theirs share the compiled crates. The program never injects a bug.
 build:
 	@scripts/install build
 	@echo "building rutter (the first time takes about six minutes on two cores)"
-	@cargo build --locked -p rutter-cli
+	@cargo build --locked -p rutter-cli --features api/injected-bugs
 
 release:
 	@scripts/install build

@@ -1,12 +1,16 @@
-//! Bugs on purpose, each in one place that asks here first: what a simulation must find to be believed. Without the feature `planted` there
-//! is no way to plant one, and the compiler leaves nothing of the question. It holds the names; the bugs are where they would be made.
+//! Deliberate bugs that a test can switch on, to show that the simulator finds them. The code of each bug is behind a
+//! call to [`injected`]. Without the cargo feature `injected-bugs` that call is constant, and the compiler removes the bug.
+use std::cell::Cell;
+
+/// Whether this build can inject bugs. False in releases.
+pub const ENABLED: bool = cfg!(feature = "injected-bugs");
 
 macro_rules! bugs {
-    ($($variant:ident $name:literal $says:literal),* $(,)?) => {
-        /// One bug.
+    ($($variant:ident $name:literal $description:literal),* $(,)?) => {
+        /// A bug that can be injected.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Bug {
-            $(#[doc = $says] $variant,)*
+            $(#[doc = $description] $variant,)*
         }
 
         impl Bug {
@@ -17,79 +21,74 @@ macro_rules! bugs {
                 match self { $(Self::$variant => $name,)* }
             }
 
-            /// What it does, in a line.
+            /// One line for the documentation.
             #[must_use]
-            pub fn says(self) -> &'static str {
-                match self { $(Self::$variant => $says,)* }
+            pub fn description(self) -> &'static str {
+                match self { $(Self::$variant => $description,)* }
             }
         }
     };
 }
 
 bugs! {
-    AcknowledgesBeforeFlush "acknowledges-before-flush" "a member says that entries are on its disk before they are",
-    ForgetsVotes "forgets-votes" "a member started again votes a second time in a term",
-    FoldsTwice "folds-twice" "a command that was tried twice takes effect twice",
-    TrustsUnfinishedCheckpoints "trusts-unfinished-checkpoints" "the log is let go of before the checkpoint that stands for it is on the disk",
-    CheckpointSaysMore "checkpoint-says-more" "a checkpoint says that it holds one entry more than it does",
-    ReadsLocally "reads-locally" "a member answers reads from what it has, and asks no leader",
-    LeaderReadsAlone "leader-reads-alone" "a leader answers reads without asking a majority whether it still leads",
-    IgnoresRevision "ignores-revision" "a write takes effect though the object is no longer of the revision that it names",
-    CreatesOver "creates-over" "a create takes effect though the object is there",
-    UidsByTime "uids-by-time" "two objects made in one millisecond have one uid",
-    WatchBeginsLate "watch-begins-late" "a watch is not given what happened between where it said and when it came",
-    WakesOne "wakes-one" "of those who wait for one kind of event only the first is woken",
-    GivesTwice "gives-twice" "a watch is given the last event of a batch again",
-    RingForgetsItsStart "ring-forgets-its-start" "a watch that fell behind what is in memory goes on behind the gap",
-    FeedsWithoutEnd "feeds-without-end" "a node that fell behind what is in memory is never told that it has heard everything",
-    PatchesBlindly "patches-blindly" "a patch is written over what came since it was read",
-    DeletesHeld "deletes-held" "a delete takes away at once what finalizers hold",
-    PagesFromPresent "pages-from-present" "the next page of a list is read from the present",
-    ClaimsNothing "claims-nothing" "an address of the service network is given without a claim, the lowest that no claim holds",
+    AcknowledgesBeforeFlush "acknowledges-before-flush" "a member acknowledges entries before they are flushed",
+    SkipsSync "skips-sync" "the log appends to a segment without syncing it",
+    ForgetsVotes "forgets-votes" "a member does not save its vote, and can vote twice in a term after a restart",
+    FoldsTwice "folds-twice" "a retried command is applied twice",
+    TrustsUnfinishedCheckpoints "trusts-unfinished-checkpoints" "a member drops log entries before the checkpoint that replaces them is on disk",
+    CheckpointSaysMore "checkpoint-description-more" "a checkpoint claims one entry more than it contains",
+    ReadsLocally "reads-locally" "a member serves reads from its own state without asking the leader",
+    LeaderReadsAlone "leader-reads-alone" "a leader serves reads without confirming its leadership with a majority",
+    IgnoresRevision "ignores-revision" "a write succeeds although its revision condition fails",
+    CreatesOver "creates-over" "a create overwrites an existing object",
+    UidsByTime "uids-by-time" "two objects created in the same millisecond get the same uid",
+    WatchBeginsLate "watch-begins-late" "a watch misses the events between its start revision and its creation",
+    WakesOne "wakes-one" "an event wakes only the first of the watches that wait for it",
+    GivesTwice "gives-twice" "a watch receives the last event of a batch twice",
+    RingForgetsItsStart "ring-forgets-its-start" "a watch that falls behind the in-memory events skips the gap",
+    FeedsWithoutEnd "feeds-without-end" "a node that falls behind the in-memory events never finishes its sync",
+    PatchesBlindly "patches-blindly" "a patch overwrites concurrent changes",
+    DeletesHeld "deletes-held" "a delete ignores finalizers",
+    PagesFromPresent "pages-from-present" "later pages of a list are read at the current revision",
+    ClaimsNothing "claims-nothing" "a Service gets the lowest free cluster IP without reserving it",
     Surges "surges" "a rolling update starts all new pods at once",
-    CollectsYoung "collects-young" "what is owned is collected if its owner was made in the last second",
-    EndsNamespaceEarly "ends-namespace-early" "a namespace is taken away when its pods are, whatever else is in it",
-    KeepsGoneEndpoints "keeps-gone-endpoints" "endpoints of pods that are gone stay in their slices",
-    KeepsTaints "keeps-taints" "a node that is well again keeps its taints",
-    CountsBoundOnly "counts-bound-only" "a replica set counts only the pods that are bound, and makes more meanwhile",
-    GivesRangesTwice "gives-ranges-twice" "two nodes are given one range of pod addresses",
-    ForgetsAssumed "forgets-assumed" "the scheduler forgets within a decision what it has just placed",
-    SchedulesOnCordoned "schedules-on-cordoned" "the scheduler places pods on closed nodes",
-    BindsBlindly "binds-blindly" "a pod is bound though somebody has bound it since",
-    MissesWhileBusy "misses-while-busy" "what happens to a key while it is being decided is not looked at again",
-    NeverTriesAgain "never-tries-again" "a decision that did not reach the log is not made again",
-    LeaderBeginsWithoutAll "leader-begins-without-all" "a new leader looks only at what changes from then on",
-    NeverSweeps "never-sweeps" "a node leaves running what was unwanted when it came back",
-    SaysOnce "says-once" "a node does not say again what was on its way when its session broke",
-    AnswersItself "answers-itself" "a node says what it is at each change of what is said of it",
-    StartsTwice "starts-twice" "a node starts a container that is just being started",
-    ForgetsTheDead "forgets-the-dead" "a node does not see that a container has ended until it comes back",
-    MakesAgainEarly "makes-again-early" "a stateful set makes a pod again while the old one of its name may still run",
-    ChargesLater "charges-later" "what a create takes of a quota is charged by a command of its own, after it",
+    CollectsYoung "collects-young" "the garbage collector deletes dependents of an owner that is less than a second old",
+    EndsNamespaceEarly "ends-namespace-early" "a namespace is removed as soon as it has no pods",
+    KeepsGoneEndpoints "keeps-gone-endpoints" "endpoints of deleted pods stay in their EndpointSlices",
+    KeepsTaints "keeps-taints" "a node that has recovered keeps its taints",
+    CountsBoundOnly "counts-bound-only" "a ReplicaSet counts only bound pods, and creates too many",
+    GivesRangesTwice "gives-ranges-twice" "two nodes get the same pod address range",
+    ForgetsAssumed "forgets-assumed" "the scheduler ignores the pods that it placed earlier in the same decision",
+    SchedulesOnCordoned "schedules-on-cordoned" "the scheduler places pods on cordoned nodes",
+    BindsBlindly "binds-blindly" "the scheduler binds a pod that is already bound",
+    MissesWhileBusy "misses-while-busy" "a key that changes while its controller runs is not queued again",
+    NeverTriesAgain "never-tries-again" "a decision that did not reach the log is not retried",
+    LeaderBeginsWithoutAll "leader-begins-without-all" "a new leader reconciles only objects that change after its election",
+    NeverSweeps "never-sweeps" "an agent does not remove pods that were deleted while it was down",
+    SaysOnce "description-once" "an agent does not resend a pod status that was lost with its session",
+    AnswersItself "answers-itself" "an agent registers again on every change of its Node",
+    StartsTwice "starts-twice" "an agent starts a container that is already starting",
+    ForgetsTheDead "forgets-the-dead" "an agent does not notice that a container has exited",
+    MakesAgainEarly "makes-again-early" "a StatefulSet recreates a pod while the old pod of that name may still run",
+    ChargesLater "charges-later" "a create charges its quota in a separate, later command",
 }
 
-#[cfg(feature = "planted")]
 thread_local! {
-    static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+    static INJECTED: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
-/// Plants a bug in all that this thread runs from now on, in place of the one before.
-#[cfg(feature = "planted")]
-pub fn plant(bug: Option<Bug>) {
-    PLANTED.set(bug);
+/// Sets or clears the bug of all code that runs on this thread.
+///
+/// # Panics
+/// If a bug is given and the build lacks the feature `injected-bugs`.
+pub fn inject(bug: Option<Bug>) {
+    assert!(ENABLED || bug.is_none(), "injecting a bug needs the cargo feature `injected-bugs`");
+    INJECTED.set(bug);
 }
 
-/// Whether this bug is planted.
-#[cfg(feature = "planted")]
-#[must_use]
-pub fn injected(bug: Bug) -> bool {
-    PLANTED.get() == Some(bug)
-}
-
-/// Whether this bug is planted: never.
-#[cfg(not(feature = "planted"))]
+/// Whether `bug` is injected on this thread.
 #[inline]
 #[must_use]
-pub const fn injected(_bug: Bug) -> bool {
-    false
+pub fn injected(bug: Bug) -> bool {
+    ENABLED && INJECTED.get() == Some(bug)
 }

@@ -1,10 +1,9 @@
 //! Numbers that a simulation makes small, so that a short run reaches what a real member comes to after hours. It holds no
 //! bound that others rely on.
-use crate::careless::Careless;
 use crate::limits::{
     ENTRIES_BEHIND_CHECKPOINT, KEEP_AGE, KEEP_BYTES, KEEP_EVERY, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES,
 };
-
+use api::injected_bugs::{self, Bug};
 use std::time::Duration;
 
 /// How much of the past is kept. Segments of the log go whole, and what neither bound asks for stays.
@@ -36,8 +35,15 @@ pub struct Tuning {
     /// Bytes of a snapshot in one message.
     pub snapshot_part_bytes: usize,
     pub keep: RetentionPolicy,
-    /// Nothing, save where a simulation looks whether it would be seen.
-    pub careless: Careless,
+    /// Injects a bug into this member alone. Has no effect in a release.
+    pub bug: Option<Bug>,
+}
+
+impl Tuning {
+    /// Whether `bug` is injected into this member or into the whole thread.
+    pub(crate) fn injected(&self, bug: Bug) -> bool {
+        injected_bugs::ENABLED && (self.bug == Some(bug) || injected_bugs::injected(bug))
+    }
 }
 
 impl Default for Tuning {
@@ -48,7 +54,7 @@ impl Default for Tuning {
             ring_events: store::limits::RING_EVENTS_MAX,
             snapshot_part_bytes: SNAPSHOT_CHUNK_BYTES,
             keep: RetentionPolicy::default(),
-            careless: Careless::default(),
+            bug: None,
         }
     }
 }

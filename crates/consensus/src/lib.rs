@@ -1,6 +1,5 @@
 //! One order on every member: commands in, outcomes and views out, by Raft (openraft) over the store's log.
 //! It has no opinion on what a command means. No type of openraft leaves this crate.
-mod careless;
 mod config;
 mod divergence;
 mod history;
@@ -16,7 +15,6 @@ mod snapshot;
 mod state;
 mod submit;
 
-pub use careless::Careless;
 pub use config::{RetentionPolicy, Tuning};
 pub use history::Watch;
 pub use history::entries::{LogLine, Logged};

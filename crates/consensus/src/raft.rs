@@ -161,7 +161,7 @@ impl RaftNode {
         let shelf = SnapshotStore::new(Checkpoints::new(disk, checkpoints), log.clone(), history.clone(), tuning);
         let machine = StateMachine::open(room.clone(), shelf.clone()).map_err(start_error)?;
         let inner = log.clone();
-        let log = Log::new(log, shelf.clone(), tuning.careless, room.clone());
+        let log = Log::new(log, shelf.clone(), tuning, room.clone());
         let config = config(&tuning).validate().map_err(|why| StartError::Raft(why.to_string()))?;
         let peers = Peers::new(transport, room.clone(), tuning.snapshot_part_bytes);
         let raft = Raft::new(info.id, Arc::new(config), peers.clone(), log.clone(), machine).await;

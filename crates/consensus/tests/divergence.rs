@@ -2,7 +2,8 @@
 
 use crate::net::{Network, Setup, done, leader, put};
 use api::command::Condition;
-use consensus::{Careless, Health, Member, StartError, Tuning};
+use api::injected_bugs::Bug;
+use consensus::{Health, Member, StartError, Tuning};
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 
@@ -30,8 +31,7 @@ async fn twice(member: &Member) {
 /// The third of three folds a retried command twice.
 async fn differing(leads: bool) -> (Network, Vec<Member>, Vec<MemoryDisk>) {
     let network = Network::default();
-    let careless = Careless { folds_twice: true, ..Careless::default() };
-    let wrong = Setup { tuning: Tuning { careless, ..Tuning::default() }, ..Setup::default() };
+    let wrong = Setup { tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() }, ..Setup::default() };
     let (members, disks) = network.three_with(&[Setup::default(), Setup::default(), wrong]).await;
     if leads {
         members[0].hand_over(Some(3)).await.expect("it is asked");
@@ -72,8 +72,7 @@ async fn a_member_that_differs_stops_for_good_whether_it_leads_or_not() -> Test 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_nobody_is_condemned() -> Test {
     let network = Network::default();
-    let careless = Careless { folds_twice: true, ..Careless::default() };
-    let wrong = Setup { tuning: Tuning { careless, ..Tuning::default() }, ..Setup::default() };
+    let wrong = Setup { tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() }, ..Setup::default() };
     let (members, disks) = network.three_with(&[Setup::default(), Setup::default(), wrong]).await;
     network.kill(2).await;
     let two = [members[0].clone(), members[2].clone()];

@@ -6,7 +6,7 @@ use crate::evidence::log::Violation;
 use crate::members_only::run::Keep;
 use crate::members_only::sweep::each;
 use crate::world::watchdog::fresh;
-use api::injected_bugs::{Bug, plant};
+use api::injected_bugs::{Bug, inject};
 use std::sync::{Mutex, PoisonError};
 
 /// A planted bug that was found.
@@ -35,13 +35,13 @@ pub fn find(bug: Option<Bug>, sheet: &ScenarioFile, from: u64, count: u64, threa
         let ended = if bug.is_some_and(of_members) {
             let scenario = crate::members_only::scenario::Scenario::draw(seed);
             fresh(seed, move || {
-                plant(bug);
+                inject(bug);
                 crate::members_only::run::run(&scenario, Keep::default()).violations
             })
         } else {
             let scenario = Scenario::drawn(seed, sheet);
             fresh(seed, move || {
-                plant(bug);
+                inject(bug);
                 run(&scenario, Keep::default()).violations
             })
         };

@@ -29,7 +29,6 @@ use crate::adapters::volumes::SimulatedVolumes;
 use crate::evidence::log::{FinalState, MemberLog, Record};
 use crate::evidence::log_calls::{ObservedState, Recorder};
 use crate::evidence::member_logs::{between, committed};
-use crate::members_only::careless::careless;
 use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
@@ -321,7 +320,7 @@ impl Harness {
     /// The last member keeps little where the scenario says so; the others keep everything, and so can be compared with.
     fn tuning(&self, node: Node) -> Tuning {
         let (ring_events, checkpoint_entries) = (self.scenario.ring_events, self.scenario.checkpoint_entries);
-        let itself = Tuning { ring_events, checkpoint_entries, careless: careless(), ..Tuning::default() };
+        let itself = Tuning { ring_events, checkpoint_entries, ..Tuning::default() };
         match self.scenario.keep_bytes {
             Some(bytes) if node.0 == self.scenario.size.members && node.0 > 1 => {
                 let keep = RetentionPolicy { age: None, bytes: Some(bytes), every: KEEP_EVERY };

@@ -4,7 +4,6 @@ pub mod adapters;
 pub mod evidence;
 pub mod external_run;
 pub mod faults;
-#[cfg(feature = "planted")]
 pub mod find_bug;
 mod harness;
 pub mod invariants;

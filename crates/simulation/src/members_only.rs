@@ -1,5 +1,4 @@
 //! The simulator of members without nodes.
-pub(crate) mod careless;
 pub mod cluster;
 pub mod faults;
 pub mod invariants;

@@ -23,7 +23,7 @@ fn every_part_has_its_row() {
     }
     let works = workloads::ALL.iter().map(|work| (work.name, work.says));
     let promises = invariants::ALL.iter().map(|(name, _)| (*name, invariants::promised(name)));
-    let bugs = api::injected_bugs::Bug::ALL.iter().map(|bug| (bug.name(), bug.says()));
+    let bugs = api::injected_bugs::Bug::ALL.iter().map(|bug| (bug.name(), bug.description()));
     for (name, says) in works.chain(promises).chain(bugs) {
         assert!(
             page.contains(&format!("\n| {name} | {says} |")),

@@ -6,6 +6,7 @@ mod backup;
 mod disks;
 mod docs;
 mod faults;
+mod injected_bugs;
 mod pod_network;
 mod sweep;
 mod whole;

@@ -6,6 +6,7 @@ use crate::log::error::LogError;
 use crate::log::frame::{ChainHash, Frame, Position};
 use crate::log::index::{Batch, Offsets, Segment};
 use crate::log::reader::Reader;
+use api::injected_bugs::{Bug, injected};
 use api::revision::Millis;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -243,7 +244,9 @@ impl Log {
             && bytes + size <= self.options.segment_bytes
         {
             self.reader.disk.append(name, &batch.bytes)?;
-            self.reader.disk.sync(name)?;
+            if !injected(Bug::SkipsSync) {
+                self.reader.disk.sync(name)?;
+            }
             self.reader.ledger().flushed(batch, *bytes, self.options.cache_bytes);
             return Ok(());
         }

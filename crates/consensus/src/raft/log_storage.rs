@@ -2,13 +2,14 @@
 //! writer, and never waits for a disk itself, save for a vote: a vote given must be a vote kept.
 mod flush;
 
-use crate::careless::Careless;
+use crate::config::Tuning;
 use crate::limits::{APPEND_BYTES_MAX, READ_BYTES_MAX};
 use crate::raft::entry::entry_of;
 use crate::raft::state_machine::SnapshotStore;
 use crate::raft::types::{Entry, LogId, Payload, Types, Vote, log_id, term_of};
 use crate::rpc::codec::{vote_bytes, vote_of};
 use crate::state::{Health, MemberState};
+use api::injected_bugs::Bug;
 use flush::{Queue, Waiting, wait};
 use futures::Stream;
 use openraft::OptionalSend;
@@ -28,7 +29,7 @@ pub(crate) struct Log {
     /// Knows the hash of the log where a snapshot jumped ahead of it.
     shelf: SnapshotStore,
     queue: Arc<Closing>,
-    careless: Careless,
+    tuning: Tuning,
     /// Is told of what cannot be read.
     room: Arc<MemberState>,
 }
@@ -44,19 +45,14 @@ impl Drop for Closing {
 
 impl Log {
     /// Takes the log over and starts its writer. The room is told once if the disk fails, and of what cannot be read.
-    pub(crate) fn new(
-        inner: store::log::Log,
-        shelf: SnapshotStore,
-        careless: Careless,
-        room: Arc<MemberState>,
-    ) -> Self {
+    pub(crate) fn new(inner: store::log::Log, shelf: SnapshotStore, tuning: Tuning, room: Arc<MemberState>) -> Self {
         let broken = {
             let room = room.clone();
             move |why: &str| room.fall_ill(Health::Disk(why.to_owned()))
         };
         let queue = Arc::new(Queue::default());
         rt::spawn_thread("log", flush::run(queue.clone(), inner.clone(), Box::new(broken)));
-        Self { inner, shelf, queue: Arc::new(Closing(queue)), careless, room }
+        Self { inner, shelf, queue: Arc::new(Closing(queue)), tuning, room }
     }
 
     /// Its last entry, or what stands for it.
@@ -184,7 +180,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        if self.careless.forgets_votes {
+        if self.tuning.injected(Bug::ForgetsVotes) {
             return Ok(());
         }
         self.inner.save_vote(&vote_bytes(vote)).map_err(failed)?;
@@ -217,7 +213,7 @@ impl RaftLogStorage<Types> for Log {
             self.inner.purge(before, None).map_err(failed)?;
         }
         self.inner.append(&frames).map_err(failed)?;
-        if self.careless.acknowledges_before_flush {
+        if self.tuning.injected(Bug::AcknowledgesBeforeFlush) {
             callback.io_completed(Ok(()));
             wait(&self.queue.0, Waiting::Nobody);
         } else {

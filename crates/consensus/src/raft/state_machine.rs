@@ -8,7 +8,7 @@ use crate::snapshot::checkpoint::Checkpoints;
 use crate::snapshot::rebuild::{keep, rebuild};
 use crate::state::{Health, MemberState};
 use api::command::{CommandId, Outcome};
-use api::injected_bugs::{Bug, injected};
+use api::injected_bugs::Bug;
 use api::record;
 use api::watch_event::WatchEvent;
 use futures::{FutureExt, Stream, StreamExt};
@@ -79,8 +79,8 @@ impl SnapshotStore {
                 tracing::warn!(%why, "no checkpoint could be written: a restart will fold more of the log, nothing is lost");
             }
         });
-        if self.tuning.careless.trusts_unfinished_checkpoints {
-            rt::spawn("careless", saving);
+        if self.tuning.injected(Bug::TrustsUnfinishedCheckpoints) {
+            rt::spawn("unfinished checkpoint", saving);
         } else {
             saving.await;
         }
@@ -95,8 +95,8 @@ impl SnapshotStore {
             rt::sleep(log.owed()).await;
             saved.map_err(|_| io::Error::other("the state that arrived was not written to its end"))?
         };
-        if self.tuning.careless.trusts_unfinished_checkpoints {
-            rt::spawn("careless", saving.map(drop));
+        if self.tuning.injected(Bug::TrustsUnfinishedCheckpoints) {
+            rt::spawn("unfinished checkpoint", saving.map(drop));
         } else {
             saving.await?;
         }
@@ -185,7 +185,7 @@ impl StateMachine {
                     io::Error::new(io::ErrorKind::InvalidData, why)
                 })?;
                 let ids: Vec<_> = record.commands.iter().map(|command| command.id).collect();
-                if self.shelf.tuning.careless.folds_twice {
+                if self.shelf.tuning.injected(Bug::FoldsTwice) {
                     record.commands.iter_mut().for_each(|command| command.id.0 ^= u128::from(id.index));
                 }
                 let done = apply(&mut self.state, id.index, &record);
@@ -234,7 +234,8 @@ impl StateMachine {
         // The entry that was just folded is in the log, so its chain is; a log that cannot be read shows so elsewhere.
         let chain = self.shelf.log.reader().chain_at(index).ok().flatten().unwrap_or_default();
         let more = |id: LogId| log_id(term_of(&id), id.index + 1);
-        let last = if injected(Bug::CheckpointSaysMore) { self.applied.map(more) } else { self.applied };
+        let last =
+            if self.shelf.tuning.injected(Bug::CheckpointSaysMore) { self.applied.map(more) } else { self.applied };
         let meta = SnapshotMeta { last_log_id: last, last_membership: self.membership.clone() };
         let highest_member = self.room.highest_member();
         Builder {

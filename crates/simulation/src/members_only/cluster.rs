@@ -5,7 +5,6 @@ use crate::evidence::log::{FinalState, MemberLog};
 use crate::evidence::log_calls::{ObservedState, Recorder};
 use crate::evidence::member_logs::committed;
 use crate::harness::log_endpoint::LogEndpoints;
-use crate::members_only::careless::careless;
 use crate::members_only::faults::{Action, Step as Fault};
 use crate::members_only::scenario::{Planted, Scenario};
 use crate::world::World;
@@ -154,7 +153,7 @@ impl Cluster {
     }
 
     fn tuning(&self, node: Node) -> consensus::Tuning {
-        let itself = consensus::Tuning { careless: careless(), ..consensus::Tuning::default() };
+        let itself = consensus::Tuning { ..consensus::Tuning::default() };
         match self.scenario.keep_bytes {
             Some(bytes) if node.0 == 1 => {
                 let keep = consensus::RetentionPolicy { age: None, bytes: Some(bytes), every: KEEP_EVERY };

@@ -1,6 +1,5 @@
 //! openraft's suite for storage, over this log and the state machine.
 use super::Log;
-use crate::careless::Careless;
 use crate::config::Tuning;
 use crate::raft::runtime::Runtime;
 use crate::raft::state_machine::{SnapshotStore, StateMachine};
@@ -23,7 +22,7 @@ impl StoreBuilder<Types, Log, StateMachine, ()> for Builder {
         let shelf = SnapshotStore::new(Checkpoints::new(disk, None), log.clone(), history, Tuning::default());
         let room = Arc::new(MemberState::default());
         let machine = StateMachine::open(room.clone(), shelf.clone()).expect("a new machine opens");
-        Ok(((), Log::new(log, shelf, Careless::default(), room), machine))
+        Ok(((), Log::new(log, shelf, Tuning::default(), room), machine))
     }
 }
 

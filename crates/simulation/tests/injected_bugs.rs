@@ -1,12 +1,7 @@
-//! Each planted bug that the table in docs/simulation.md says is found is found, from the seed on that it names. Only with the feature
-//! `planted`.
-#![cfg(feature = "planted")]
+//! The simulator finds injected bugs.
 use api::injected_bugs::Bug;
 use simulation::find_bug::find;
 use simulation::whole::ScenarioFile;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Seeds that are tried from that of the table on: where the code has changed since, a later one finds it.
 const SEEDS: u64 = 60;
@@ -16,7 +11,7 @@ const FOUND_MIN: usize = 25;
 
 /// The seed that the table names for a bug; `None` where it says that none was found.
 fn seed(page: &str, bug: Bug) -> Option<u64> {
-    let row = format!("\n| {} | {} |", bug.name(), bug.says());
+    let row = format!("\n| {} | {} |", bug.name(), bug.description());
     let rest = page.split_once(&row).unwrap_or_else(|| panic!("{row} is not in docs/simulation.md")).1;
     let cell = rest.split('|').next().unwrap_or_default().trim();
     if cell.starts_with("not within") {
@@ -27,7 +22,8 @@ fn seed(page: &str, bug: Bug) -> Option<u64> {
 }
 
 #[test]
-fn every_planted_bug_is_found() {
+#[ignore = "takes minutes: run `scripts/find-bugs again`"]
+fn every_documented_bug_is_found() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/simulation.md");
     let page = std::fs::read_to_string(path).expect("the page is there");
     let wanted: Vec<(Bug, u64)> = Bug::ALL.iter().filter_map(|bug| Some((*bug, seed(&page, *bug)?))).collect();
@@ -39,5 +35,5 @@ fn every_planted_bug_is_found() {
             None => missed.push(bug.name()),
         }
     }
-    assert!(missed.is_empty(), "not found again: {missed:?}; mend the table with scripts/planted");
+    assert!(missed.is_empty(), "not found again: {missed:?}; update the table with scripts/find-bugs");
 }

@@ -27,11 +27,11 @@ fn main() {
                 eprintln!("{}: {line}", bug.name());
                 let alone = if of_members(*bug) { " (members alone)" } else { "" };
                 let (seed, invariant) = (found.seed, found.violation.invariant);
-                println!("| {} | {} | {seed}{alone} | {invariant} |", bug.name(), bug.says());
+                println!("| {} | {} | {seed}{alone} | {invariant} |", bug.name(), bug.description());
             }
             None => {
                 missed += 1;
-                println!("| {} | {} | not within {seeds} | |", bug.name(), bug.says());
+                println!("| {} | {} | not within {seeds} | |", bug.name(), bug.description());
             }
         }
     }
