@@ -1,14 +1,14 @@
-//! Reading and setting members of decoded objects by path. A missing member reads as empty, never as an error.
+//! Reads and sets fields of JSON objects by path (upstream: `unstructured`). A missing field reads as empty.
 use serde_json::{Map, Value};
 
 static NULL: Value = Value::Null;
 
-/// The member at a JSON pointer (RFC 6901); null if there is none.
+/// Returns the value at a JSON pointer (RFC 6901), or null.
 pub fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {
     value.pointer(pointer).unwrap_or(&NULL)
 }
 
-/// The text there; empty if there is none.
+/// Returns the string at `pointer`, or an empty string.
 pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     at(value, pointer).as_str().unwrap_or("")
 }
@@ -21,12 +21,12 @@ pub fn flag(value: &Value, pointer: &str) -> bool {
     at(value, pointer).as_bool().unwrap_or(false)
 }
 
-/// The list there; empty if there is none.
+/// Returns the array at `pointer`, or an empty slice.
 pub fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     at(value, pointer).as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Puts `new` at `path`, making the objects on the way.
+/// Sets the field at `path` and creates missing parent objects.
 pub fn set(value: &mut Value, path: &[&str], new: impl Into<Value>) {
     let mut place = value;
     for step in path {
@@ -38,7 +38,7 @@ pub fn set(value: &mut Value, path: &[&str], new: impl Into<Value>) {
     *place = new.into();
 }
 
-/// Takes the member at `path` away, if it is there.
+/// Removes the field at `path`, if it exists.
 pub fn unset(value: &mut Value, path: &[&str]) {
     let Some((last, way)) = path.split_last() else { return };
     let mut place = value;
@@ -58,13 +58,13 @@ pub fn annotation<'a>(value: &'a Value, name: &str) -> &'a str {
     at(value, "/metadata/annotations").get(name).and_then(Value::as_str).unwrap_or("")
 }
 
-/// Counts a change of the desired state, as admission does for clients.
+/// Increments `metadata.generation`, as the API server does when a client changes the spec.
 pub fn bump_generation(value: &mut Value) {
     let generation = number(value, "/metadata/generation").unwrap_or(0);
     set(value, &["metadata", "generation"], generation + 1);
 }
 
-/// `20%` of `whole` or a plain number; percentages are rounded up or down.
+/// Resolves an `IntOrString`: an integer, or a percentage of `whole` that is rounded up or down.
 pub fn share(value: &Value, whole: i64, up: bool) -> Option<i64> {
     match value {
         Value::Number(number) => number.as_i64(),

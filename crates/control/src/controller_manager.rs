@@ -1,5 +1,8 @@
-//! The leader's loop: what happens, through the pure deciders, becomes commands. It holds no rule of its own: which keys, which
-//! writes and when to look again all come from the deciders. It runs only while this member leads.
+//! The controller manager: runs the controllers and the scheduler while this member is the leader.
+//!
+//! It turns watch events into queued keys, asks for a decision on each key, and submits the resulting commands. The
+//! controllers choose all keys, writes and timers.
+pub mod reconciler;
 mod work_queue;
 
 use crate::limits::{DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, LEADING_POLL};
@@ -9,94 +12,104 @@ use api::decision::ProposedCommand;
 use api::injected_bugs::{Bug, injected};
 use api::revision::{Millis, Revision};
 use consensus::{Member, Watch};
-use controllers::framework::controller::Controller;
 use futures::FutureExt;
 use futures::future::join_all;
+use reconciler::Reconciler;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::Poll;
 use std::time::Duration;
+use store::context::Context;
 use store::watch::{Batch, RevisionTooOld, WatchFilter};
 use tokio::sync::mpsc;
-use work_queue::{ControllerKey, Queue, SubmitResult};
+use work_queue::{ControllerKey, SubmitResult, WorkQueue};
 
-/// Who writes what the member itself must write: ticks, presence of nodes, tokens.
+/// The actor of the member's own commands: ticks, node liveness and tokens.
 pub const MEMBER_ACTOR: &str = "system:rutter:control";
 
-/// Runs `deciders` whenever this member leads, until `stop`.
-pub async fn run(member: Member, deciders: Vec<Controller>, stop: Stop) {
+/// Runs `reconcilers` whenever this member is the leader, until `stop`.
+pub async fn run(member: Member, reconcilers: Vec<Reconciler>, stop: Stop) {
     while !stop.stopping() {
         if let Some(term) = member.leading() {
-            tracing::info!(term, "leads: deciding");
-            // Whatever ends it, the next turn begins again from the whole view.
-            match stop.unless(AssertUnwindSafe(lead(&member, &deciders, term)).catch_unwind()).await {
+            tracing::info!(term, "this member is the leader; starting the controllers");
+            // After any exit, the next iteration starts again with all keys and a new scheduler cache.
+            match stop.unless(AssertUnwindSafe(run_term(&member, reconcilers.clone(), term)).catch_unwind()).await {
                 Some(Err(panic)) => {
-                    tracing::error!(term, why = told(&*panic), "the leader's loop met a defect; it begins anew")
+                    tracing::error!(
+                        term,
+                        error = panic_message(&*panic),
+                        "the controller manager panicked; restarting it"
+                    )
                 }
-                why => tracing::info!(term, ?why, "no longer deciding"),
+                Some(Ok(reason)) => {
+                    tracing::info!(term, reason, "stopped the controllers until this member leads again")
+                }
+                None => tracing::info!(term, "stopped the controllers for shutdown"),
             }
         }
         stop.unless(rt::sleep(LEADING_POLL)).await;
     }
 }
 
-/// A decision's commands have been answered.
-struct Report {
-    subject: ControllerKey,
+/// The result of submitting the commands of one decision.
+struct Completion {
+    item: ControllerKey,
     wake_at: Option<Millis>,
-    fared: SubmitResult,
+    result: SubmitResult,
 }
 
-enum Happened {
+enum LoopEvent {
     Events(Result<Batch, RevisionTooOld>),
-    Reported(Report),
-    Nothing,
+    Completed(Completion),
+    Timeout,
 }
 
-/// Decides until this member no longer leads in `term`; says why it ended.
-async fn lead(member: &Member, deciders: &[Controller], term: u64) -> &'static str {
-    // The stamp of the newest entry is the deciders' clock, so a new leader first brings it up to now.
+/// Runs the controllers until this member is no longer the leader in `term`. Returns the reason for stopping.
+async fn run_term(member: &Member, mut reconcilers: Vec<Reconciler>, term: u64) -> &'static str {
+    // The timestamp of the newest entry is the controllers' clock, so a new leader first advances it.
     tick(member, term).await;
-    let Ok(view) = member.linearizable().await else { return "no majority" };
-    let Ok(mut watch) = member.watch(WatchFilter::default(), view.revision()) else { return "the log has moved on" };
-    let (reports, mut reported) = mpsc::unbounded_channel();
-    let mut queue = Queue::default();
-    for (number, decider) in deciders.iter().enumerate() {
-        for key in guarded(decider, "all", || (decider.all)(&view)).unwrap_or_default() {
+    let Ok(view) = member.linearizable().await else { return "no quorum" };
+    let Ok(mut watch) = member.watch(WatchFilter::default(), view.revision()) else {
+        return "the watch fell behind the log";
+    };
+    let (completions, mut completed) = mpsc::unbounded_channel();
+    let mut queue = WorkQueue::new(reconcilers.iter().map(Reconciler::name).collect());
+    for (number, reconciler) in reconcilers.iter().enumerate() {
+        for key in catch_panic(reconciler.name(), "all", || reconciler.all_keys(&view)).unwrap_or_default() {
             if !injected(Bug::LeaderBeginsWithoutAll) {
-                queue.provoke((number, key), view.revision());
+                queue.enqueue((number, key), view.revision());
             }
         }
     }
     drop(view);
     loop {
         if member.leading() != Some(term) {
-            return "another leads";
+            return "leadership was lost";
         }
         let now = Millis(rt::wall());
         if queue.next_wake().is_some_and(|at| at <= now && at > member.view().time()) {
             tick(member, term).await;
         }
         queue.wake(now);
-        decide_some(member, deciders, term, &mut queue, &reports);
-        // Others have their turn, even while there is always more to decide.
+        decide_batch(member, &mut reconcilers, term, &mut queue, &completions);
+        // Let other tasks run, even if the queue is never empty.
         tokio::task::yield_now().await;
         let busy = queue.has_ready() && queue.in_flight() < DECISIONS_IN_FLIGHT_MAX;
-        match wait(&mut watch, &mut reported, busy, pause(&queue, now)).await {
-            Happened::Events(Err(_)) => return "the log has moved on",
-            Happened::Events(Ok(batch)) => provoke(member, deciders, &mut queue, &batch),
-            Happened::Reported(report) => {
+        match wait(&mut watch, &mut completed, busy, pause(&queue, now)).await {
+            LoopEvent::Events(Err(_)) => return "the watch fell behind the log",
+            LoopEvent::Events(Ok(batch)) => enqueue_affected(member, &reconcilers, &mut queue, &batch),
+            LoopEvent::Completed(completion) => {
                 let now = Millis(rt::wall());
-                queue.finished(&report.subject, report.wake_at, report.fared, now);
+                queue.finished(&completion.item, completion.wake_at, completion.result, now);
             }
-            Happened::Nothing => {}
+            LoopEvent::Timeout => {}
         }
     }
 }
 
-/// An entry that changes nothing but the time: a timer becomes part of the log, so that a replay wakes at the same moment.
+/// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees the same time.
 async fn tick(member: &Member, term: u64) {
-    // If the log cannot be reached, the next turn of the loop tries again.
+    // If this fails, the next iteration of the loop retries.
     let _ = member
         .submit_as_leader(
             term,
@@ -110,81 +123,78 @@ fn command(actor: Box<str>, agent: Box<str>, cause: Revision, read: Revision, dr
     Command { id, actor, agent, cause, read, note: draft.note.into(), writes: draft.writes }
 }
 
-fn provoke(member: &Member, deciders: &[Controller], queue: &mut Queue, batch: &Batch) {
-    // The view is published before its events are, so it is at or after each of them.
+fn enqueue_affected(member: &Member, reconcilers: &[Reconciler], queue: &mut WorkQueue, batch: &Batch) {
+    // A view is published before its events, so this view includes all of them.
     let view = member.view();
     for event in &batch.events {
-        for (number, decider) in deciders.iter().enumerate() {
-            for key in guarded(decider, &event.object.key, || (decider.keys)(event, &view)).unwrap_or_default() {
-                queue.provoke((number, key), event.revision);
+        for (number, reconciler) in reconcilers.iter().enumerate() {
+            for key in catch_panic(reconciler.name(), &event.object.key, || reconciler.affected_keys(event, &view))
+                .unwrap_or_default()
+            {
+                queue.enqueue((number, key), event.revision);
             }
         }
     }
 }
 
-/// Decides a burst of what is ready and sends the commands on their way.
-fn decide_some(
+/// Decides up to `DECISIONS_BURST` queued keys and submits their commands in the background.
+fn decide_batch(
     member: &Member,
-    deciders: &[Controller],
+    reconcilers: &mut [Reconciler],
     term: u64,
-    queue: &mut Queue,
-    reports: &mpsc::UnboundedSender<Report>,
+    queue: &mut WorkQueue,
+    completions: &mpsc::UnboundedSender<Completion>,
 ) {
     let now = Millis(rt::wall());
     for _ in 0..DECISIONS_BURST {
         if queue.in_flight() >= DECISIONS_IN_FLIGHT_MAX {
             return;
         }
-        let Some((subject, cause)) = queue.next(now) else { return };
-        let Some(decider) = deciders.get(subject.0) else { continue };
+        let Some((item, cause)) = queue.next(now) else { return };
+        let Some(reconciler) = reconcilers.get_mut(item.0) else { continue };
         let view = member.view();
-        let decide = || decider.decision(&view, &subject.1, view.time());
-        let Some(decision) = guarded(decider, &subject.1, decide) else {
-            queue.finished(&subject, None, SubmitResult::Defect, now);
+        let name = reconciler.name();
+        let decide = || reconciler.decide(Context::of(&view), &item.1);
+        let Some(decision) = catch_panic(name, &item.1, decide) else {
+            queue.finished(&item, None, SubmitResult::Panicked, now);
             continue;
         };
         let wake_at = decision.wake_at;
         if decision.drafts.is_empty() {
-            queue.finished(&subject, wake_at, SubmitResult::Well, now);
+            queue.finished(&item, wake_at, SubmitResult::Applied, now);
             continue;
         }
-        let agent = format!("{} {}", decider.name, subject.1);
+        let agent = format!("{name} {}", item.1);
         let read = view.revision();
         let commands: Vec<Command> = decision
             .drafts
             .into_iter()
-            .map(|draft| command(actor(decider.name), agent.as_str().into(), cause, read, draft))
+            .map(|draft| command(reconciler.actor(), agent.as_str().into(), cause, read, draft))
             .collect();
-        let (member, reports) = (member.clone(), reports.clone());
+        let (member, completions) = (member.clone(), completions.clone());
         rt::spawn("decision", async move {
-            let fared = submit_all(&member, term, commands).await;
-            // The loop that asked may have ended with its term.
-            let _ = reports.send(Report { subject, wake_at, fared });
+            let result = submit_all(&member, term, commands).await;
+            // The receiving loop may have ended with its term.
+            let _ = completions.send(Completion { item, wake_at, result });
         });
     }
 }
 
-/// A defect of one decider must not end the others' work: it is told loudly, and gives `None`.
-fn guarded<T>(decider: &Controller, what: impl std::fmt::Display, run: impl FnOnce() -> T) -> Option<T> {
-    // Deciders are pure: a panic leaves nothing behind that was half changed.
+/// Logs a panic of `run` and returns `None`, so that a bug in one controller does not stop the others.
+fn catch_panic<T>(controller: &str, key: impl std::fmt::Display, run: impl FnOnce() -> T) -> Option<T> {
+    // Controllers are pure, and a panic empties the scheduler's cache, so no half-changed state remains.
     let panic = match catch_unwind(AssertUnwindSafe(run)) {
-        Ok(made) => return Some(made),
+        Ok(value) => return Some(value),
         Err(panic) => panic,
     };
-    tracing::error!(decider = decider.name, about = %what, why = told(&*panic), "a decider met a defect; it rests, the others go on");
+    let error = panic_message(&*panic);
+    tracing::error!(controller, %key, error, "a controller panicked on this key; continuing with the other keys");
     None
 }
 
-fn told(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no reason was given")
-}
-
-fn actor(decider: &str) -> Box<str> {
-    match decider {
-        "kube-scheduler" => "system:kube-scheduler".into(),
-        name => format!("system:controller:{name}").into(),
-    }
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("the panic has no message")
 }
 
 /// Submits independent commands together, so that they share an entry.
@@ -193,49 +203,49 @@ async fn submit_all(member: &Member, term: u64, commands: Vec<Command>) -> Submi
         let agent = command.agent.clone();
         async move { (agent, member.submit_as_leader(term, command).await) }
     }));
-    let mut fared = SubmitResult::Well;
+    let mut result = SubmitResult::Applied;
     for (agent, outcome) in outcomes.await {
         match outcome {
             Ok(Outcome::Done { .. }) => {}
             Ok(Outcome::Refused { refusal, .. }) => {
-                tracing::debug!(%agent, ?refusal, "decided on a view that is past");
-                fared = if fared == SubmitResult::Failed { fared } else { SubmitResult::Refused };
+                tracing::debug!(%agent, ?refusal, "the object changed since the controller read it; deciding again");
+                result = if result == SubmitResult::Failed { result } else { SubmitResult::Conflict };
             }
             Err(error) => {
-                tracing::warn!(%agent, ?error, "a decision did not reach the log; it is made again");
-                fared = SubmitResult::Failed;
+                tracing::warn!(%agent, ?error, "failed to submit a controller's command; will retry");
+                result = SubmitResult::Failed;
             }
         }
     }
-    fared
+    result
 }
 
-/// How long nothing need be looked at: until the next timer, and never longer than leadership may be in doubt.
-fn pause(queue: &Queue, now: Millis) -> Duration {
+/// Returns how long the loop may sleep: until the next timer or the next check of leadership.
+fn pause(queue: &WorkQueue, now: Millis) -> Duration {
     let timer = queue.next_wake().map_or(u64::MAX, |at| at.0.saturating_sub(now.0));
     LEADING_POLL.min(Duration::from_millis(timer))
 }
 
 async fn wait(
     watch: &mut Watch,
-    reported: &mut mpsc::UnboundedReceiver<Report>,
+    completed: &mut mpsc::UnboundedReceiver<Completion>,
     busy: bool,
     pause: Duration,
-) -> Happened {
+) -> LoopEvent {
     let mut events = std::pin::pin!(watch.next());
     let mut pause = std::pin::pin!(rt::sleep(pause));
     std::future::poll_fn(|context| {
-        // In this order: a report frees a key, and events are best seen before the next decision.
-        if let Poll::Ready(Some(report)) = reported.poll_recv(context) {
-            return Poll::Ready(Happened::Reported(report));
+        // The order matters: a completion frees a key, and events should be queued before the next decision.
+        if let Poll::Ready(Some(completion)) = completed.poll_recv(context) {
+            return Poll::Ready(LoopEvent::Completed(completion));
         }
         if let Poll::Ready(batch) = events.as_mut().poll(context) {
-            return Poll::Ready(Happened::Events(batch));
+            return Poll::Ready(LoopEvent::Events(batch));
         }
         if busy {
-            return Poll::Ready(Happened::Nothing);
+            return Poll::Ready(LoopEvent::Timeout);
         }
-        pause.as_mut().poll(context).map(|()| Happened::Nothing)
+        pause.as_mut().poll(context).map(|()| LoopEvent::Timeout)
     })
     .await
 }

@@ -2,6 +2,7 @@
 //! and a simulation both come through here, so that what is simulated is what runs. It opens nothing and holds no rule.
 use crate::bootstrap::ClusterBootstrap;
 use crate::controller_manager;
+use crate::controller_manager::reconciler::Reconciler;
 use crate::csr_signer::Certificates;
 use crate::directory::MemberIdentity;
 use crate::error::ControlError;
@@ -18,7 +19,6 @@ use apiserver::authentication::authenticator::Authenticator;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use consensus::{CheckpointStore, Member, MemberInfo, Options, Tuning};
-use controllers::framework::controller::Controller;
 use futures::future::BoxFuture;
 use link::authority::Authority;
 use link::sessions::Sessions;
@@ -102,7 +102,8 @@ impl WiredMember {
         if let Ok(opened) = door.opened() {
             self.tasks.push(rt::spawn("nodes", opened.nodes.clone().run(stop.clone())));
         }
-        self.tasks.push(rt::spawn("decide", controller_manager::run(member.clone(), deciders(), stop.clone())));
+        self.tasks
+            .push(rt::spawn("decide", controller_manager::run(member.clone(), Reconciler::builtin(), stop.clone())));
         let certificates =
             Certificates { member: member.clone(), api: self.api.clone(), authority: self.authority.clone() };
         self.tasks.push(rt::spawn("certificates", certificates.run(stop.clone())));
@@ -111,14 +112,6 @@ impl WiredMember {
             ClusterBootstrap { member: member.clone(), api: self.api.clone(), own: (member.id(), api), authority_pem };
         self.tasks.push(rt::spawn("found", founding.run(stop.clone())));
     }
-}
-
-/// Every decider, in the order in which a new leader asks them.
-#[must_use]
-pub fn deciders() -> Vec<Controller> {
-    let scheduler =
-        Controller { name: "kube-scheduler", keys: scheduler::keys, all: scheduler::all, decide: scheduler::decide };
-    controllers::all().iter().copied().chain([scheduler]).collect()
 }
 
 /// The others look for a member where the log says that it is.

@@ -6,10 +6,12 @@ use api::revision::{Millis, Revision};
 use api::watch_event::WatchEvent;
 use consensus::Member;
 use control::controller_manager;
+use control::controller_manager::reconciler::Reconciler;
 use control::stop::Stop;
 use controllers::framework::controller::Controller;
 use serde_json::{Value, json};
 use std::time::Duration;
+use store::context::Context;
 use store::view::View;
 
 fn map(name: &str, data: Value) -> Change {
@@ -35,7 +37,7 @@ async fn put(member: &Member, name: &str, data: Value) -> Revision {
 }
 
 /// Keeps `copy-x` equal to `of-x`; one with `at` is copied no sooner than that.
-fn copy(view: &View, of: &Key, now: Millis) -> Decision {
+fn copy(Context { view, now, .. }: Context<'_>, of: &Key) -> Decision {
     let Some(original) = view.get_key(of) else { return Decision::idle() };
     let data = original.value()["data"].clone();
     if let Some(at) = data["at"].as_str().and_then(|at| at.parse().ok()).map(Millis)
@@ -65,9 +67,9 @@ fn all(view: &View) -> Vec<Key> {
 }
 
 /// As `copy`, with a defect.
-fn copy_badly(view: &View, of: &Key, now: Millis) -> Decision {
+fn copy_badly(context: Context<'_>, of: &Key) -> Decision {
     assert!(&*of.name != "of-bad", "the defect of this test");
-    copy(view, of, now)
+    copy(context, of)
 }
 
 const COPIER: Controller = Controller { name: "copier", keys, all, decide: copy };
@@ -85,7 +87,10 @@ async fn copied(member: &Member, name: &str, data: &Value) -> u64 {
 async fn what_is_there_and_what_comes_is_decided() {
     let (member, stop) = (Member::alone(), Stop::default());
     put(&member, "of-a", json!({"x": "before"})).await;
-    let running = rt::spawn("decide", controller_manager::run(member.clone(), vec![COPIER], stop.clone()));
+    let running = rt::spawn(
+        "decide",
+        controller_manager::run(member.clone(), vec![Reconciler::Controller(COPIER)], stop.clone()),
+    );
     copied(&member, "copy-a", &json!({"x": "before"})).await;
     for number in 0..50 {
         put(&member, &format!("of-{number}"), json!({"x": number.to_string()})).await;
@@ -107,7 +112,7 @@ async fn what_is_there_and_what_comes_is_decided() {
 #[tokio::test]
 async fn a_timer_becomes_an_entry_and_is_kept() {
     let (member, stop) = (Member::alone(), Stop::default());
-    rt::spawn("decide", controller_manager::run(member.clone(), vec![COPIER], stop.clone()));
+    rt::spawn("decide", controller_manager::run(member.clone(), vec![Reconciler::Controller(COPIER)], stop.clone()));
     let at = rt::wall() + 400;
     put(&member, "of-late", json!({"at": at.to_string()})).await;
     rt::sleep(Duration::from_millis(200)).await;
@@ -120,7 +125,7 @@ async fn a_timer_becomes_an_entry_and_is_kept() {
 #[tokio::test]
 async fn under_contention_the_last_word_is_copied() {
     let (member, stop) = (Member::alone(), Stop::default());
-    rt::spawn("decide", controller_manager::run(member.clone(), vec![COPIER], stop.clone()));
+    rt::spawn("decide", controller_manager::run(member.clone(), vec![Reconciler::Controller(COPIER)], stop.clone()));
     for round in 0..200 {
         put(&member, "of-hot", json!({"x": round.to_string()})).await;
         put(&member, "copy-hot", json!({"x": format!("meddled {round}")})).await;
@@ -134,7 +139,10 @@ async fn under_contention_the_last_word_is_copied() {
 async fn a_defect_in_one_decision_leaves_the_others_alone() {
     let (member, stop) = (Member::alone(), Stop::default());
     let clumsy = Controller { decide: copy_badly, ..COPIER };
-    let running = rt::spawn("decide", controller_manager::run(member.clone(), vec![clumsy], stop.clone()));
+    let running = rt::spawn(
+        "decide",
+        controller_manager::run(member.clone(), vec![Reconciler::Controller(clumsy)], stop.clone()),
+    );
     put(&member, "of-bad", json!({"x": "1"})).await;
     put(&member, "of-good", json!({"x": "1"})).await;
     copied(&member, "copy-good", &json!({"x": "1"})).await;

@@ -1,14 +1,15 @@
-//! What every cluster has from its first moment: four namespaces, two priorities of the system.
-//! It makes what is missing and never changes what is there. The Service of the API itself is written where its address is claimed
-//! and its members are known.
+//! Creates the four standard namespaces and the two system PriorityClasses if they are missing.
+//!
+//! It never changes existing objects. The Service `kubernetes` is not created here, because it needs an allocated
+//! address and the list of members.
 use crate::framework::controller::Controller;
 use crate::framework::writes::create;
 use api::decision::Decision;
 use api::kinds::core::service_account::{DEFAULT, default_account};
 use api::object::key::Key;
-use api::revision::Millis;
 use api::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
+use store::context::Context;
 use store::view::View;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "bootstrap", keys, all, decide };
@@ -34,7 +35,7 @@ fn all(_view: &View) -> Vec<Key> {
     vec![key()]
 }
 
-fn decide(view: &View, _key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut writes = Vec::new();
     for name in NAMESPACES {
         if view.get("namespaces", "", name).is_none() {

@@ -1,19 +1,20 @@
-//! Requests for certificates that nobody needs any more: answered ones after an hour, those that nobody answers after a day, as in
-//! Kubernetes. It reads conditions, and no certificate.
+//! Deletes old CertificateSigningRequests: an hour after they were issued, denied or failed, and otherwise after a day
+//! (upstream: `csrcleaner`). It does not parse certificates.
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
-use crate::limits::{REQUEST_ANSWERED_MILLIS, REQUEST_OPEN_MILLIS, SWEEP_DRAFTS};
+use crate::limits::{REQUEST_ANSWERED_MILLIS, REQUEST_OPEN_MILLIS, SWEEP_COMMANDS};
 use api::decision::Decision;
 use api::object::Object;
 use api::object::key::Key;
 use api::revision::Millis;
 use api::unstructured::{list, text};
 use api::watch_event::{EventType, WatchEvent};
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
 
-/// One key for all: there are few.
+/// One key covers all requests, because there are few.
 pub(crate) const CONTROLLER: Controller = Controller { name: "certificate_cleaner", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
@@ -24,14 +25,14 @@ fn all(_view: &View) -> Vec<Key> {
     vec![Key::new(RESOURCE, "", "")]
 }
 
-fn decide(view: &View, _key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut decision = Decision::default();
     for object in view.list(RESOURCE, None) {
-        let end = end(object);
+        let end = expires_at(object);
         if end > now {
             decision.wake(end);
-        } else if decision.drafts.len() < SWEEP_DRAFTS {
-            decision.push(vec![remove(object)], "nobody needs it any more");
+        } else if decision.drafts.len() < SWEEP_COMMANDS {
+            decision.push(vec![remove(object)], "the request has expired");
         } else {
             decision.wake(now);
         }
@@ -39,8 +40,8 @@ fn decide(view: &View, _key: &Key, now: Millis) -> Decision {
     decision
 }
 
-/// When it may go: an hour after it was decided and, if approved, answered; else a day after it was made.
-fn end(object: &Object) -> Millis {
+/// Returns when the request expires.
+fn expires_at(object: &Object) -> Millis {
     let value = object.value();
     let conditions = list(&value, "/status/conditions");
     let since = |kind: &str| {

@@ -1,5 +1,7 @@
-//! The Service `kube-system/kube-dns`, by which clients expect to find the cluster's name server, with one endpoint a node: each node answers
-//! for its own pods. If somebody gives it a selector, it is theirs, and so are its endpoints.
+//! Maintains the Service `kube-system/kube-dns`, where clients look for the cluster's DNS server.
+//!
+//! Each node is an endpoint and answers its own pods. If a user gives the Service a selector, this controller no longer
+//! provides endpoints.
 use crate::framework::controller::Controller;
 use crate::framework::objects::admit;
 use crate::framework::writes::{create, remove, replace};
@@ -7,11 +9,11 @@ use api::command::Write;
 use api::decision::Decision;
 use api::object::Object;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{at, text};
 use api::watch_event::{EventType, WatchEvent};
 use core::net::Ipv4Addr;
 use serde_json::{Value, json};
+use store::context::Context;
 use store::view::View;
 
 const SERVICES: &str = "services";
@@ -20,17 +22,17 @@ const SLICES: &str = "endpointslices.discovery.k8s.io";
 const NODES: &str = "nodes";
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kube-dns";
-/// Where Kubernetes' tools put it: the tenth address of the service network.
+/// The conventional address: the tenth of the service CIDR.
 const ADDRESS: &str = "10.96.0.10";
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "cluster-dns.rutter.dev";
-/// Characters of an object's name.
+/// The maximum length of an object name.
 const NAME_MAX: usize = 253;
 
 /// A key is the Service, or a node.
 pub(crate) const CONTROLLER: Controller = Controller { name: "cluster_dns", keys, all, decide };
 
-/// The node whose slice this is; `None` if it is none of ours.
+/// Returns the node of a slice, or `None` if this controller does not manage the slice.
 fn node_of(slice: &Object) -> Option<Key> {
     let ours = &*slice.key.namespace == NAMESPACE && slice.facet.label(MANAGER_LABEL) == Some(MANAGER);
     if ours { Some(Key::new(NODES, "", slice.key.name.strip_prefix(NAME)?.strip_prefix('-')?)) } else { None }
@@ -39,7 +41,7 @@ fn node_of(slice: &Object) -> Option<Key> {
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
-        // A node keeps its range for life.
+        // A node's pod CIDR never changes.
         NODES if event.act == EventType::Modified && view.get(SLICES, NAMESPACE, &slice_name(key)).is_some() => {
             Vec::new()
         }
@@ -67,7 +69,7 @@ fn all(view: &View) -> Vec<Key> {
     [service()].into_iter().chain(nodes).chain(left).collect()
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     if view.get("namespaces", "", NAMESPACE).is_none_or(|namespace| namespace.facet.deleting.is_some()) {
         return Decision::idle();
     }
@@ -75,7 +77,7 @@ fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
     Decision::one(writes, "")
 }
 
-/// The Service, if there is none, with the claim on its address. An address that another Service has is left to it.
+/// Creates the Service and its IPAddress, unless the Service exists or another Service has the address.
 fn found(view: &View) -> Vec<Write> {
     let claim = view.get(ADDRESSES, "", ADDRESS).map(|claim| claim.value());
     let parent = json!({"group": "", "resource": SERVICES, "namespace": NAMESPACE, "name": NAME});
@@ -99,7 +101,7 @@ fn found(view: &View) -> Vec<Write> {
     claimed.into_iter().chain(create(SERVICES, &value)).collect()
 }
 
-/// A slice for each node, so that a node that comes or goes changes one small object.
+/// Reconciles the slice of one node. With a slice for each node, adding or removing a node changes one small object.
 fn endpoint(view: &View, key: &Key) -> Option<Write> {
     let name = slice_name(key);
     let known = view.get(SLICES, NAMESPACE, &name);
@@ -116,7 +118,7 @@ fn endpoint(view: &View, key: &Key) -> Option<Write> {
     }
 }
 
-/// The first address of the node's range: there its name server listens.
+/// Returns the first address of the node's pod CIDR, where its DNS server listens.
 fn first(node: &Value) -> Option<Ipv4Addr> {
     let (base, _) = text(node, "/spec/podCIDR").split_once('/')?;
     Some(Ipv4Addr::from_bits(base.parse::<Ipv4Addr>().ok()?.to_bits().checked_add(1)?))

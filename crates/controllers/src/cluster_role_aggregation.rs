@@ -1,5 +1,5 @@
-//! Aggregated ClusterRoles: keeps the rules of a ClusterRole with an `aggregationRule` the union of those that it selects.
-//! It changes nothing but those rules.
+//! Sets the rules of each ClusterRole that has an `aggregationRule` to the union of the selected roles' rules
+//! (upstream: `clusterroleaggregation`).
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
 use api::decision::Decision;
@@ -7,10 +7,10 @@ use api::object::Object;
 use api::object::key::Key;
 use api::rbac::CLUSTER_ROLES;
 use api::rbac::aggregation::{selectors, union};
-use api::revision::Millis;
 use api::unstructured::{list, set};
 use api::watch_event::WatchEvent;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "cluster_role", keys, all, decide };
@@ -20,13 +20,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    // What does not have the word does not aggregate; the others are decoded when they are decided.
+    // A text search avoids decoding every role. `decide` ignores false matches.
     let aggregates =
         |role: &&Arc<Object>| std::str::from_utf8(&role.bytes).is_ok_and(|text| text.contains("\"aggregationRule\""));
     view.list(CLUSTER_ROLES, None).filter(aggregates).map(|role| role.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(role) = view.get_key(key) else { return Decision::idle() };
     let mut value = role.value();
     let Some(selectors) = selectors(&value) else { return Decision::idle() };

@@ -1,5 +1,5 @@
-//! CronJob: a Job each time its schedule is due in the time of its zone, and of those that have ended only a few. Its Jobs do the work; it
-//! counts no pods.
+//! The CronJob controller: creates a Job whenever the schedule is due in its time zone, and deletes finished Jobs
+//! beyond the history limits.
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
@@ -19,6 +19,7 @@ use api::unstructured::{at, flag, number, set, text};
 use api::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::sync::{Arc, LazyLock};
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "cronjobs.batch";
@@ -40,36 +41,36 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Decision::idle();
     };
     let value = object.value();
-    Turn { view, object, next: value.clone(), value, now, writes: Vec::new(), wake_at: None }.decide()
+    CronJobSync { view, object, next: value.clone(), value, now, writes: Vec::new(), wake_at: None }.decide()
 }
 
 /// One decision about one CronJob.
-struct Turn<'a> {
+struct CronJobSync<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
-    /// As it will be.
+    /// The CronJob with this decision's changes.
     next: Value,
     now: Millis,
     writes: Vec<Write>,
     wake_at: Option<Millis>,
 }
 
-impl Turn<'_> {
+impl CronJobSync<'_> {
     fn decide(mut self) -> Decision {
         let jobs: Vec<(Arc<Object>, Value)> =
             controlled(self.view, JOBS, self.object).into_iter().map(|job| (job.clone(), job.value())).collect();
         let ended = |job: &Value, kind: &str| is_true(job, kind);
         let (done, active): (Vec<_>, Vec<_>) =
             jobs.into_iter().partition(|(_, job)| ended(job, "Complete") || ended(job, "Failed"));
-        self.see(&done, &active);
-        self.keep("successfulJobsHistoryLimit", 3, done.iter().filter(|(_, job)| ended(job, "Complete")));
-        self.keep("failedJobsHistoryLimit", 1, done.iter().filter(|(_, job)| ended(job, "Failed")));
+        self.update_status(&done, &active);
+        self.prune_history("successfulJobsHistoryLimit", 3, done.iter().filter(|(_, job)| ended(job, "Complete")));
+        self.prune_history("failedJobsHistoryLimit", 1, done.iter().filter(|(_, job)| ended(job, "Failed")));
         if !flag(&self.value, "/spec/suspend") {
             self.schedule(&active);
         }
@@ -77,13 +78,17 @@ impl Turn<'_> {
         Decision { wake_at: self.wake_at, ..Decision::one(self.writes, "") }
     }
 
-    /// What is said of its Jobs: those at work, and when one succeeded last.
-    fn see(&mut self, done: &[(Arc<Object>, Value)], active: &[(Arc<Object>, Value)]) {
+    /// Updates `status.active` and `status.lastSuccessfulTime`, and records an Event for each Job that just finished.
+    fn update_status(&mut self, done: &[(Arc<Object>, Value)], active: &[(Arc<Object>, Value)]) {
         for (job, value) in done {
             let was_active = at(&self.value, "/status/active").as_array().into_iter().flatten();
             if was_active.into_iter().any(|one| text(one, "/uid") == job.uid.to_string()) {
                 let how = if is_true(value, "Complete") { "Complete" } else { "Failed" };
-                self.tell(false, "SawCompletedJob", &format!("Saw completed job: {}, condition: {how}", job.key.name));
+                self.record_event(
+                    false,
+                    "SawCompletedJob",
+                    &format!("Saw completed job: {}, condition: {how}", job.key.name),
+                );
             }
         }
         let refer = |(job, _): &(Arc<Object>, Value)| {
@@ -103,35 +108,35 @@ impl Turn<'_> {
         self.next["status"] = status.into();
     }
 
-    /// Of Jobs that have ended the oldest go.
-    fn keep<'b>(&mut self, member: &str, usual: i64, jobs: impl Iterator<Item = &'b (Arc<Object>, Value)>) {
-        let limit = usize::try_from(number(&self.value, &format!("/spec/{member}")).unwrap_or(usual)).unwrap_or(0);
+    /// Deletes the oldest of `jobs` beyond the history limit in the spec field `member`.
+    fn prune_history<'b>(&mut self, member: &str, default: i64, jobs: impl Iterator<Item = &'b (Arc<Object>, Value)>) {
+        let limit = usize::try_from(number(&self.value, &format!("/spec/{member}")).unwrap_or(default)).unwrap_or(0);
         let mut jobs: Vec<&Arc<Object>> = jobs.map(|(job, _)| job).collect();
         jobs.sort_by_key(|job| (job.created, job.key.clone()));
         let surplus = jobs.len().saturating_sub(limit);
         for job in &jobs[..surplus] {
-            self.end(job);
+            self.delete_job(job);
         }
     }
 
-    fn end(&mut self, job: &Object) {
+    fn delete_job(&mut self, job: &Object) {
         if let Some(write) = begin_deletion(job, "", self.now) {
             self.writes.push(write);
-            self.tell(false, "SuccessfulDelete", &format!("Deleted job {}", job.key.name));
+            self.record_event(false, "SuccessfulDelete", &format!("Deleted job {}", job.key.name));
         }
     }
 
-    /// Makes the Job that is due, if one is; notes when the next will be.
+    /// Creates the Job that is due, if any, and sets a timer for the next one.
     fn schedule(&mut self, active: &[(Arc<Object>, Value)]) {
         let zone = text(&self.value, "/spec/timeZone").to_owned();
         let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { &zone }) else {
-            return self.tell_once("UnknownTimeZone", &format!("invalid timezone: {zone:?}: unknown time zone {zone}"));
+            return self.warn_once("UnknownTimeZone", &format!("invalid timezone: {zone:?}: unknown time zone {zone}"));
         };
         let text_of = text(&self.value, "/spec/schedule").to_owned();
         let schedule = match CronSchedule::parse(&text_of) {
             Ok(schedule) => schedule.of(zone),
-            Err(why) => {
-                return self.tell_once("UnparseableSchedule", &format!("unparseable schedule: {text_of:?} : {why}"));
+            Err(error) => {
+                return self.warn_once("UnparseableSchedule", &format!("unparseable schedule: {text_of:?} : {error}"));
             }
         };
         let since = Millis::parse(text(&self.value, "/status/lastScheduleTime")).unwrap_or(self.object.created);
@@ -141,13 +146,13 @@ impl Turn<'_> {
         let Some(due) = schedule.last(since, self.now).filter(|due| due.0 > late) else { return };
         match text(&self.value, "/spec/concurrencyPolicy") {
             "Forbid" if !active.is_empty() => return,
-            "Replace" => active.iter().for_each(|(job, _)| self.end(job)),
+            "Replace" => active.iter().for_each(|(job, _)| self.delete_job(job)),
             _ => {}
         }
-        self.make(due, &schedule.shown(due));
+        self.create_job(due, &schedule.shown(due));
     }
 
-    fn make(&mut self, due: Millis, shown: &str) {
+    fn create_job(&mut self, due: Millis, shown: &str) {
         let namespace = &*self.object.key.namespace;
         if self.view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_some()) {
             return;
@@ -156,12 +161,12 @@ impl Turn<'_> {
         if self.view.get(JOBS, namespace, &name).is_none() {
             let job = self.job(&name, shown);
             self.writes.extend(create(JOBS, &job));
-            self.tell(false, "SuccessfulCreate", &format!("Created job {name}"));
+            self.record_event(false, "SuccessfulCreate", &format!("Created job {name}"));
         }
         set(&mut self.next, &["status", "lastScheduleTime"], due.rfc3339());
     }
 
-    /// The Job of its template for that moment, as the API would let it in.
+    /// Builds the Job for the time `due` from the template, with defaults.
     fn job(&self, name: &str, due: &str) -> Value {
         static KIND: LazyLock<Option<&'static Kind>> =
             LazyLock::new(|| builtin().iter().find(|kind| &*kind.resource == JOBS));
@@ -183,16 +188,16 @@ impl Turn<'_> {
         job
     }
 
-    fn tell(&mut self, warning: bool, reason: &str, message: &str) {
+    fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
         let report = KubernetesEvent { component: "cronjob-controller", warning, reason, message };
         self.writes.extend(events::write(self.view, &self.value, report, self.now));
     }
 
-    /// Says what stays so: once, and not again at every look.
-    fn tell_once(&mut self, reason: &str, message: &str) {
+    /// Records a warning Event unless it already exists.
+    fn warn_once(&mut self, reason: &str, message: &str) {
         let report = KubernetesEvent { component: "cronjob-controller", warning: true, reason, message };
         if self.view.get_key(&report.key(&self.value)).is_none() {
-            self.tell(true, reason, message);
+            self.record_event(true, reason, message);
         }
     }
 }

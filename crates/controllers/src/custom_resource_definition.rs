@@ -1,8 +1,11 @@
-//! The end of a CustomResourceDefinition: the objects of its kind deleted, then the definition, and the names that were its own given
-//! to those that asked for them too. It never touches a definition that has its names and is not ending.
+//! Finalizes deleted CustomResourceDefinitions and resolves name conflicts (upstream: `CRDFinalizer`,
+//! `NamingConditionController`).
+//!
+//! The custom resources are deleted first, then the definition. A definition that waits for a name gets it when the
+//! name becomes free.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
-use crate::limits::SWEEP_DRAFTS;
+use crate::limits::SWEEP_COMMANDS;
 use api::decision::Decision;
 use api::kinds::apiextensions::custom_resource_definition::names::{self, AcceptedNames};
 use api::object::Object;
@@ -10,6 +13,7 @@ use api::object::key::Key;
 use api::revision::Millis;
 use api::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "customresourcedefinitions.apiextensions.k8s.io";
@@ -17,44 +21,44 @@ const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "definition", keys, all, decide };
 
-fn ending(definition: &&Arc<Object>) -> bool {
+fn is_finalizing(definition: &&Arc<Object>) -> bool {
     definition.facet.deleting.is_some() && definition.facet.finalizers
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
-    // Objects of a custom kind are kept under the name of its definition. One that comes or goes may be the last.
+    // The resource of a custom object is the name of its definition.
     let name = if &*key.resource == RESOURCE { &key.name } else { &key.resource };
     let matters = &*key.resource == RESOURCE || matches!(event.act, EventType::Added | EventType::Deleted);
-    let definition = view.get(RESOURCE, "", name).filter(|_| matters).filter(ending);
+    let definition = view.get(RESOURCE, "", name).filter(|_| matters).filter(is_finalizing);
     let mut keys: Vec<Key> = definition.map(|definition| definition.key.clone()).into_iter().collect();
     if &*key.resource == RESOURCE {
-        // What it was or is named may have become free.
-        keys.extend(view.list(RESOURCE, None).filter(waiting).map(|other| other.key.clone()));
+        // This change may have freed a name.
+        keys.extend(view.list(RESOURCE, None).filter(waits_for_names).map(|other| other.key.clone()));
         keys.dedup();
     }
     keys
 }
 
-/// A definition without a name that it asks for.
-fn waiting(definition: &&Arc<Object>) -> bool {
+/// Whether some of the definition's names are not accepted yet.
+fn waits_for_names(definition: &&Arc<Object>) -> bool {
     !names::accepted(&definition.value())
 }
 
 fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None)
-        .filter(|one| ending(one) || waiting(one))
+        .filter(|one| is_finalizing(one) || waits_for_names(one))
         .map(|definition| definition.key.clone())
         .collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(definition) = view.get_key(key) else { return Decision::idle() };
-    if !ending(&definition) {
-        return accept(view, definition, now);
+    if !is_finalizing(&definition) {
+        return accept_names(view, definition, now);
     }
     let resource = &*key.name;
-    // Such a definition is not accepted; were one there, these would not be its objects.
+    // A definition with a built-in name is invalid. If one exists anyway, it must not delete the built-in objects.
     let builtin = api::kinds::builtin().iter().any(|kind| *kind.resource == *resource);
     if builtin || view.count(resource, None) == 0 {
         let write = drop_finalizer(definition, FINALIZER);
@@ -62,14 +66,14 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     }
     let mut decision = Decision::default();
     let mut writes = view.list(resource, None).filter_map(|object| begin_deletion(object, "", now));
-    for _ in 0..SWEEP_DRAFTS {
-        decision.push(batch(&mut writes), format!("their definition {resource} goes"));
+    for _ in 0..SWEEP_COMMANDS {
+        decision.push(batch(&mut writes), format!("the CustomResourceDefinition {resource} is being deleted"));
     }
     decision
 }
 
-/// Gives it the names that are free now.
-fn accept(view: &View, definition: &Arc<Object>, now: Millis) -> Decision {
+/// Accepts the requested names that are free now.
+fn accept_names(view: &View, definition: &Arc<Object>, now: Millis) -> Decision {
     let before = definition.value();
     if names::accepted(&before) || definition.facet.deleting.is_some() {
         return Decision::idle();
@@ -82,5 +86,5 @@ fn accept(view: &View, definition: &Arc<Object>, now: Millis) -> Decision {
     if before == after {
         return Decision::idle();
     }
-    Decision::one(replace(definition, &after).into_iter().collect(), "names that it asks for are free or taken")
+    Decision::one(replace(definition, &after).into_iter().collect(), "update the accepted names")
 }

@@ -1,5 +1,5 @@
-//! DaemonSet: one pod on each node that shall have one. It says to which node a pod goes and leaves the binding to the scheduler.
-//! It never touches pods that another controls.
+//! The DaemonSet controller: keeps one pod on each eligible node. It pins each pod to its node by node affinity; the
+//! scheduler binds it.
 mod backoff;
 mod labels;
 mod nodes;
@@ -14,11 +14,11 @@ use crate::framework::controller_revisions::{self, History};
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
-use crate::framework::pods::{Pod, free_name, from_template};
-use crate::framework::quota::room;
-use crate::framework::writes::{begin_deletion, create, replace, weight};
+use crate::framework::pods::{Pod, from_template, generate_name};
+use crate::framework::quota::allowed_count;
+use crate::framework::writes::{begin_deletion, create, replace, size_bytes};
 use crate::framework::{events, failure_backoff, retry_rejected};
-use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_DAEMONS, DRAFT_BYTES, QUOTA_RETRY_MILLIS, REPORTS_EACH};
+use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_DAEMONS, COMMAND_BYTES, POD_EVENTS_MAX, QUOTA_RETRY_MILLIS};
 use api::command::Write;
 use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
@@ -28,15 +28,16 @@ use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{at, number, set, text};
 use api::watch_event::{EventType, WatchEvent};
-use labels::{COMPONENT, HASH, KEEPER, KIND, RESOURCE};
-use pods_per_node::Plan;
+use labels::{COMPONENT, HASH, KIND, RESOURCE, REVISION_OWNER};
+use pods_per_node::PodChanges;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
-use strategy::Rules;
+use strategy::UpdateStrategy;
 
-/// Keys are DaemonSets, and pods without a controller, for which one is sought.
+/// Keys are DaemonSets, and orphaned pods that one may adopt.
 pub(crate) const CONTROLLER: Controller = Controller { name: "daemon_set", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
@@ -46,19 +47,19 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let mut keys: Vec<Key> = match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
         "pods" => {
-            let orphan = (event.act != EventType::Deleted && sought(view, object)).then(|| object.key.clone());
+            let orphan = (event.act != EventType::Deleted && may_be_adopted(view, object)).then(|| object.key.clone());
             controllers.chain(orphan).collect()
         }
-        controller_revisions::RESOURCE => controllers.chain(takers(view, object)).collect(),
-        nodes::RESOURCE if view.list(RESOURCE, None).next().is_none() || !nodes::concerns(event) => Vec::new(),
+        controller_revisions::RESOURCE => controllers.chain(adopters(view, object)).collect(),
+        nodes::RESOURCE if view.list(RESOURCE, None).next().is_none() || !nodes::affects_daemons(event) => Vec::new(),
         nodes::RESOURCE => view.list(RESOURCE, None).map(|set| set.key.clone()).collect(),
-        // There may be room now for what a quota refused, and a way for what admission did.
+        // Pods that a quota or admission rejected may be accepted now.
         api::quota::RESOURCE => {
-            view.list(RESOURCE, Some(&object.key.namespace)).filter(lacks).map(|set| set.key.clone()).collect()
+            view.list(RESOURCE, Some(&object.key.namespace)).filter(lacks_pods).map(|set| set.key.clone()).collect()
         }
         _ => {
             let mut keys = retry_rejected::keys(event, view, RESOURCE);
-            keys.retain(|key| view.get_key(key).is_some_and(|set| lacks(&set)));
+            keys.retain(|key| view.get_key(key).is_some_and(|set| lacks_pods(&set)));
             keys
         }
     };
@@ -67,45 +68,45 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     keys
 }
 
-/// The sets that may take up a revision that nobody controls.
-fn takers<'a>(view: &'a View, revision: &'a Object) -> impl Iterator<Item = Key> + 'a {
+/// Returns the DaemonSets that may adopt an orphaned revision.
+fn adopters<'a>(view: &'a View, revision: &'a Object) -> impl Iterator<Item = Key> + 'a {
     let sets = view.list(RESOURCE, Some(&revision.key.namespace)).filter(|_| adoptable(revision));
     let takes = |set: &&Arc<Object>| labels::selector(&set.value()).is_some_and(|it| it.matches(&revision.facet));
     sets.filter(takes).map(|set| set.key.clone())
 }
 
-/// Whether a set is sought for the pod, and there is one that might take it.
-fn sought(view: &View, pod: &Object) -> bool {
+/// Whether the pod is an orphan with labels, in a namespace that has a DaemonSet.
+fn may_be_adopted(view: &View, pod: &Object) -> bool {
     let any = || view.list(RESOURCE, Some(&pod.key.namespace)).next().is_some();
     adoptable(pod) && !pod.facet.labels.is_empty() && any()
 }
 
 /// Whether nodes lack a pod of the set.
-fn lacks(set: &&Arc<Object>) -> bool {
+fn lacks_pods(set: &&Arc<Object>) -> bool {
     let value = set.value();
     number(&value, "/status/currentNumberScheduled") < number(&value, "/status/desiredNumberScheduled")
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let orphans = view.list("pods", None).filter(|pod| sought(view, pod));
+    let orphans = view.list("pods", None).filter(|pod| may_be_adopted(view, pod));
     view.list(RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key) else { return Decision::idle() };
     let ending = view.get("namespaces", "", &key.namespace).is_some_and(|namespace| namespace.facet.deleting.is_some());
     if object.facet.deleting.is_some() || ending {
-        // What it has goes with it, or is let go by others.
+        // The garbage collector or the namespace controller handles its dependents.
         return Decision::idle();
     }
     if &*key.resource == "pods" {
         return adopt_one(view, object);
     }
     let value = object.value();
-    // What it makes must be its own, or it would make more for ever.
+    // If the selector did not match the template, the controller would create pods without end.
     let own = |selector: &LabelSelector| selector.matches_map(at(&value, "/spec/template/metadata/labels"));
     let Some(selector) = labels::selector(&value).filter(own) else { return Decision::idle() };
-    Turn {
+    DaemonSetSync {
         view,
         object,
         value,
@@ -120,7 +121,7 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     .decide()
 }
 
-/// A pod that lost its controller, or never had one, goes to the oldest set that selects it.
+/// Gives an orphaned pod to the oldest DaemonSet that selects it.
 fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
     let sets = view.list(RESOURCE, Some(&pod.key.namespace)).filter(|set| set.facet.deleting.is_none());
     let takes =
@@ -131,86 +132,87 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
     Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name))
 }
 
-/// What says of a pod that it is this set's.
+/// Returns the owner reference for the set's pods.
 fn owner(set: &Object) -> Value {
     controller_reference("apps/v1", KIND, set)
 }
 
 /// One decision about one DaemonSet.
-struct Turn<'a> {
+struct DaemonSetSync<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
     selector: LabelSelector,
     now: Millis,
     writes: Vec<Write>,
-    /// What is written already: one command writes a key once.
+    /// The keys of `writes`. A command may write each key only once.
     written: BTreeSet<Key>,
     /// About how many bytes `writes` take.
     bytes: usize,
     notes: Vec<String>,
-    /// When to try again what was refused.
+    /// When to retry a rejected pod.
     retry_at: Option<Millis>,
 }
 
-impl Turn<'_> {
-    /// Adds a write, unless its object is written already: then it is decided again on what comes of that.
+impl DaemonSetSync<'_> {
+    /// Adds a write and returns true, unless its key is already written. The next decision repeats a skipped write.
     fn put(&mut self, write: Option<Write>) -> bool {
         let Some(write) = write.filter(|write| !self.written.contains(&write.key)) else { return false };
-        self.bytes += weight(&write);
+        self.bytes += size_bytes(&write);
         self.written.insert(write.key.clone());
         self.writes.push(write);
         true
     }
 
-    /// Whether more would make too much for one command. What is left is decided when this is done.
-    fn full(&self) -> bool {
-        self.bytes >= DRAFT_BYTES || self.writes.len() >= 2 * BURST_DAEMONS
+    /// Whether the command has reached its size limit. The next decision does the rest.
+    fn is_full(&self) -> bool {
+        self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_DAEMONS
     }
 
     fn decide(mut self) -> Decision {
-        let pods = self.gather();
-        let mut history = History::read(self.view, self.object, &self.selector, &KEEPER);
+        let pods = self.claim_pods();
+        let mut history = History::read(self.view, self.object, &self.selector, &REVISION_OWNER);
         history.choose(self.view, self.object, &mut self.value);
-        self.rename(&pods, &history);
-        if self.full() {
-            return Decision::one(self.writes, "takes up, lets go of or names pods anew, of some first");
+        self.relabel_pods(&pods, &history);
+        if self.is_full() {
+            return Decision::one(self.writes, "adopt, release or relabel a batch of pods");
         }
-        let rules = Rules::read(&self.value, history.update_hash(), self.now);
-        let template = template::complete(&self.value, &rules.hash);
-        let nodes = nodes::gather(self.view, &template, &pods);
+        let rules = UpdateStrategy::read(&self.value, history.update_hash(), self.now);
+        let template = template::build(&self.value, &rules.hash);
+        let nodes = nodes::group_pods(self.view, &template, &pods);
         let mut plan = pods_per_node::plan(&nodes, &rules);
         let wake = plan.wake;
         if plan.is_empty() && self.written.is_empty() && rules.rolls() {
             plan = rolling_update::plan(&nodes, &rules);
         }
         self.delete(&plan);
-        self.make(&plan, &template);
+        self.create_pods(&plan, &template);
         let live = pods.iter().filter_map(|pod| history.named(labels::hash(&pod.object))).map(str::to_owned).collect();
         let writes = history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
         writes.into_iter().for_each(|write| _ = self.put(Some(write)));
         let mut value = self.value.clone();
         status::put(&mut value, &nodes, &rules);
         self.put(replace(self.object, &value));
-        let available = pods.iter().filter_map(|pod| pod.available_at(rules.wait)).filter(|at| *at > self.now);
+        let available =
+            pods.iter().filter_map(|pod| pod.available_at(rules.min_ready_seconds)).filter(|at| *at > self.now);
         let wake_at = available.chain(self.retry_at).chain(wake).min();
         Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) }
     }
 
-    /// Its pods. It lets go of those that it does not select any more; when it is new, it takes up what is there already.
-    fn gather(&mut self) -> Vec<Pod> {
+    /// Returns the set's pods and releases those that no longer match. A new set also adopts matching orphans.
+    fn claim_pods(&mut self) -> Vec<Pod> {
         let mut pods = Vec::new();
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, "pods", self.object) {
             if self.selector.matches(&pod.facet) {
                 pods.push(Pod::read(pod));
-            } else if pod.facet.deleting.is_none() && !self.full() {
+            } else if pod.facet.deleting.is_none() && !self.is_full() {
                 self.put(replace(pod, &without_owners(pod, |owner| owner == uid)));
             }
         }
         if number(&self.value, "/status/observedGeneration").is_none() {
             for pod in orphans(self.view, "pods", &self.object.key.namespace, &self.selector) {
-                if self.full() {
+                if self.is_full() {
                     break;
                 }
                 self.put(replace(pod, &with_owner(pod, owner(self.object))));
@@ -220,11 +222,11 @@ impl Turn<'_> {
         pods
     }
 
-    /// Pods that have the present template under the hash of another revision get the hash of the present one.
-    fn rename(&mut self, pods: &[Pod], history: &History) {
+    /// Relabels pods that have the current template under the hash of a duplicate revision.
+    fn relabel_pods(&mut self, pods: &[Pod], history: &History) {
         let aliases = history.aliases();
         for pod in pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
-            if !self.full() && aliases.contains(labels::hash(&pod.object)) {
+            if !self.is_full() && aliases.contains(labels::hash(&pod.object)) {
                 let mut value = pod.object.value();
                 set(&mut value, &["metadata", "labels", HASH], history.update_hash());
                 self.put(replace(&pod.object, &value));
@@ -232,10 +234,10 @@ impl Turn<'_> {
         }
     }
 
-    fn delete(&mut self, plan: &Plan) {
+    fn delete(&mut self, plan: &PodChanges) {
         let mut names = Vec::new();
         for pod in plan.delete.iter().take(BURST_DAEMONS) {
-            if self.bytes >= DRAFT_BYTES {
+            if self.bytes >= COMMAND_BYTES {
                 break;
             }
             if !self.put(begin_deletion(&pod.object, "", self.now)) {
@@ -246,50 +248,50 @@ impl Turn<'_> {
             match &*pod.phase {
                 "Failed" => {
                     let message = format!("Found failed daemon pod {of} on node {node}, will try to kill it");
-                    self.tell(true, "FailedDaemonPod", &message);
+                    self.record_event(true, "FailedDaemonPod", &message);
                 }
                 "Succeeded" => {
                     let message = format!("Found succeeded daemon pod {of} on node {node}, will try to delete it");
-                    self.tell(false, "SucceededDaemonPod", &message);
+                    self.record_event(false, "SucceededDaemonPod", &message);
                 }
                 _ => {}
             }
         }
-        self.tell_each("SuccessfulDelete", "Deleted pod", &names);
+        self.record_pod_events("SuccessfulDelete", "Deleted pod", &names);
         if !names.is_empty() {
             self.notes.push(format!("delete {}", names.len()));
         }
     }
 
-    /// Makes as many of the pods as there is room for, and as fit into one command.
-    fn make(&mut self, plan: &Plan, template: &Value) {
+    /// Creates as many of the planned pods as the quotas and the size of a command allow.
+    fn create_pods(&mut self, plan: &PodChanges, template: &Value) {
         let (view, namespace) = (self.view, &*self.object.key.namespace);
-        let stem = format!("{}-", self.object.key.name);
+        let prefix = format!("{}-", self.object.key.name);
         let mut names: Vec<String> = Vec::new();
-        let (mut number, mut count) = (0, plan.make.len().min(BURST_DAEMONS));
-        for (node, failures) in &plan.make {
-            if names.len() >= count || self.bytes >= DRAFT_BYTES {
+        let (mut number, mut count) = (0, plan.create.len().min(BURST_DAEMONS));
+        for (node, failures) in &plan.create {
+            if names.len() >= count || self.bytes >= COMMAND_BYTES {
                 break;
             }
-            let mut template = template::bound_for(template, node);
-            failure_backoff::note(&mut template, *failures);
-            let mut name = free_name(view, "pods", namespace, &stem, self.object.uid, &mut number);
+            let mut template = template::pin_to_node(template, node);
+            failure_backoff::record(&mut template, *failures);
+            let mut name = generate_name(view, "pods", namespace, &prefix, self.object.uid, &mut number);
             while names.contains(&name) {
-                name = free_name(view, "pods", namespace, &stem, self.object.uid, &mut number);
+                name = generate_name(view, "pods", namespace, &prefix, self.object.uid, &mut number);
             }
-            let pod = match from_template(view, &template, namespace, &name, &stem, &stem, owner(self.object)) {
+            let pod = match from_template(view, &template, namespace, &name, &prefix, &prefix, owner(self.object)) {
                 Ok(pod) => pod,
-                Err(why) => {
-                    self.refuse(&why, ADMISSION_RETRY_MILLIS);
+                Err(error) => {
+                    self.retry_later(&error, ADMISSION_RETRY_MILLIS);
                     break;
                 }
             };
             if names.is_empty() {
-                // They are all alike.
-                let why;
-                (count, why) = room(view, "pods", &pod, count);
-                if let Some(why) = why {
-                    self.refuse(&format!("pods {stem:?} is forbidden: {why}"), QUOTA_RETRY_MILLIS);
+                // All pods use the same resources, so one quota check is enough.
+                let error;
+                (count, error) = allowed_count(view, "pods", &pod, count);
+                if let Some(error) = error {
+                    self.retry_later(&format!("pods {prefix:?} is forbidden: {error}"), QUOTA_RETRY_MILLIS);
                 }
                 if count == 0 {
                     break;
@@ -298,33 +300,33 @@ impl Turn<'_> {
             self.put(create("pods", &pod));
             names.push(text(&pod, "/metadata/name").to_owned());
         }
-        self.tell_each("SuccessfulCreate", "Created pod", &names);
+        self.record_pod_events("SuccessfulCreate", "Created pod", &names);
         if !names.is_empty() {
-            self.notes.push(format!("create {} of {}", names.len(), plan.make.len()));
+            self.notes.push(format!("create {} of {}", names.len(), plan.create.len()));
         }
     }
 
-    /// Tells once what could not be made, and has it tried again after a while.
-    fn refuse(&mut self, why: &str, millis: u64) {
+    /// Records a `FailedCreate` Event once, and schedules a retry after `millis`.
+    fn retry_later(&mut self, error: &str, millis: u64) {
         self.retry_at = Some(Millis(self.now.0.saturating_add(millis)));
-        let message = format!("Error creating: {why}");
+        let message = format!("Error creating: {error}");
         let report = KubernetesEvent { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
         if self.view.get_key(&report.key(&self.value)).is_none() {
-            self.tell(true, "FailedCreate", &message);
+            self.record_event(true, "FailedCreate", &message);
         }
     }
 
-    fn tell_each(&mut self, reason: &str, what: &str, names: &[String]) {
+    fn record_pod_events(&mut self, reason: &str, what: &str, names: &[String]) {
         match names {
             [] => {}
-            few if few.len() <= REPORTS_EACH => {
-                few.iter().for_each(|name| self.tell(false, reason, &format!("{what}: {name}")));
+            few if few.len() <= POD_EVENTS_MAX => {
+                few.iter().for_each(|name| self.record_event(false, reason, &format!("{what}: {name}")));
             }
-            many => self.tell(false, reason, &format!("{what}s: {} ({}, ...)", many.len(), many[0])),
+            many => self.record_event(false, reason, &format!("{what}s: {} ({}, ...)", many.len(), many[0])),
         }
     }
 
-    fn tell(&mut self, warning: bool, reason: &str, message: &str) {
+    fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
         let report = KubernetesEvent { component: COMPONENT, warning, reason, message };
         let write = events::write(self.view, &self.value, report, self.now);
         self.put(write);

@@ -1,4 +1,5 @@
-//! Deployment: a template rolled out by ReplicaSets, one for each template it has had. It never touches pods itself.
+//! The Deployment controller: scales and rolls out a Deployment through ReplicaSets, one for each template. It writes
+//! no pods.
 mod history;
 mod rollout;
 mod status;
@@ -20,10 +21,11 @@ use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{annotation, at, bump_generation, flag, number, set};
 use api::watch_event::{EventType, WatchEvent};
-use rollout::{Plan, Set};
+use rollout::{RolloutLimits, SetSize};
 use serde_json::Value;
-use status::{Counts, Newest, complete, put_status};
+use status::{DeploymentCounts, NewReplicaSet, complete, put_status};
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "deployments.apps";
@@ -36,9 +38,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let states = [Some(object), event.before.as_ref()].into_iter().flatten();
     let mut keys: Vec<Key> = match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
-        SETS if object.facet.controller().is_none() => claimants(view, object),
+        SETS if object.facet.controller().is_none() => adopters(view, object),
         SETS => states.filter_map(|set| controller_key(set, "Deployment", RESOURCE)).collect(),
-        // Recreate waits until the old pods are gone.
+        // The strategy `Recreate` waits until the old pods are deleted.
         "pods" if event.act == EventType::Deleted => {
             let set = controller_key(object, "ReplicaSet", SETS).and_then(|key| view.get_key(&key).cloned());
             set.and_then(|set| controller_key(&set, "Deployment", RESOURCE)).into_iter().collect()
@@ -50,7 +52,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 /// The Deployments that would adopt this ReplicaSet.
-fn claimants(view: &View, set: &Object) -> Vec<Key> {
+fn adopters(view: &View, set: &Object) -> Vec<Key> {
     let claims = |deployment: &&Arc<Object>| {
         selectors::read(at(&deployment.value(), "/spec/selector")).is_some_and(|selector| selector.matches(&set.facet))
     };
@@ -61,45 +63,45 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Decision::idle();
     };
     let value = object.value();
     let Some(selector) = selectors::read(at(&value, "/spec/selector")) else { return Decision::idle() };
-    let plan = Plan::read(&value);
-    let mut turn =
-        Reconcile { view, object, value, plan, now, sets: Vec::new(), writes: Vec::new(), note: String::new() };
-    turn.claim(&selector);
-    turn.decide()
+    let limits = RolloutLimits::read(&value);
+    let mut sync =
+        DeploymentSync { view, object, value, limits, now, sets: Vec::new(), writes: Vec::new(), note: String::new() };
+    sync.claim(&selector);
+    sync.decide()
 }
 
 /// One decision about one Deployment.
-struct Reconcile<'a> {
+struct DeploymentSync<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
-    plan: Plan,
+    limits: RolloutLimits,
     now: Millis,
     /// Its ReplicaSets, the oldest first.
-    sets: Vec<Owned>,
+    sets: Vec<OwnedSet>,
     writes: Vec<Write>,
     note: String,
 }
 
-/// One of its ReplicaSets: as it is, as it shall be, and in numbers.
-struct Owned {
+/// A ReplicaSet of the Deployment: the stored object, its next value, and its replica counts.
+struct OwnedSet {
     object: Arc<Object>,
     value: Value,
-    numbers: Set,
+    numbers: SetSize,
 }
 
-impl Owned {
+impl OwnedSet {
     fn new(object: &Arc<Object>, value: Value) -> Self {
         let wanted = number(&value, "/spec/replicas").unwrap_or(1);
-        let numbers = Set {
+        let numbers = SetSize {
             wanted,
-            // A set that was lowered a moment ago still counts pods that are about to go.
+            // The status of a set that was just scaled down still counts pods that will be deleted.
             available: number(&value, "/status/availableReplicas").unwrap_or(0).min(wanted),
             known_max: annotation(&value, history::MAX).parse().unwrap_or(0),
             known_desired: annotation(&value, history::DESIRED).parse().ok(),
@@ -108,12 +110,12 @@ impl Owned {
     }
 }
 
-impl Reconcile<'_> {
-    /// Gathers its ReplicaSets, adopts those that match and have no controller, lets go of those that no longer match.
+impl DeploymentSync<'_> {
+    /// Collects the Deployment's ReplicaSets, adopts matching orphans, and releases sets that no longer match.
     fn claim(&mut self, selector: &LabelSelector) {
         for set in controlled(self.view, SETS, self.object) {
             if selector.matches(&set.facet) {
-                self.sets.push(Owned::new(set, set.value()));
+                self.sets.push(OwnedSet::new(set, set.value()));
             } else if set.facet.deleting.is_none() {
                 let uid = self.object.uid.to_string();
                 self.writes.extend(replace(set, &without_owners(set, |owner| owner == uid)));
@@ -121,22 +123,22 @@ impl Reconcile<'_> {
         }
         for set in orphans(self.view, SETS, &self.object.key.namespace, selector) {
             let owner = controller_reference("apps/v1", "Deployment", self.object);
-            self.sets.push(Owned::new(set, with_owner(set, owner)));
+            self.sets.push(OwnedSet::new(set, with_owner(set, owner)));
         }
         self.sets.sort_by_cached_key(|set| (set.object.created, set.object.key.clone()));
     }
 
     fn decide(mut self) -> Decision {
-        let template = history::bare(at(&self.value, "/spec/template"));
-        let new = self.sets.iter().position(|set| history::bare(at(&set.value, "/spec/template")) == template);
+        let template = history::without_hash(at(&self.value, "/spec/template"));
+        let new = self.sets.iter().position(|set| history::without_hash(at(&set.value, "/spec/template")) == template);
         let paused = flag(&self.value, "/spec/paused");
         let rescaled = self.sets.iter().any(|set| {
-            set.numbers.wanted > 0 && set.numbers.known_desired.is_some_and(|known| known != self.plan.desired)
+            set.numbers.wanted > 0 && set.numbers.known_desired.is_some_and(|known| known != self.limits.desired)
         });
         let mut created = None;
         if paused || rescaled {
-            let mut numbers: Vec<Set> = self.sets.iter().map(|set| set.numbers.clone()).collect();
-            rollout::scale(self.plan, &mut numbers, new);
+            let mut numbers: Vec<SetSize> = self.sets.iter().map(|set| set.numbers.clone()).collect();
+            rollout::scale(self.limits, &mut numbers, new);
             for (set, numbers) in self.sets.iter_mut().zip(numbers) {
                 set.numbers = numbers;
             }
@@ -146,13 +148,13 @@ impl Reconcile<'_> {
         if let Some(new) = new.filter(|_| !paused) {
             self.mark_newest(new);
         }
-        let wake_at = self.conclude(new, created, rescaled || paused);
+        let wake_at = self.write_all(new, created, rescaled || paused);
         Decision { wake_at, ..Decision::one(self.writes, self.note) }
     }
 
-    /// Moves the rollout on by a step; returns the name of a ReplicaSet it had to make.
+    /// Advances the rollout by one step. Returns the name of the ReplicaSet that it created, if any.
     fn roll(&mut self, new: Option<usize>) -> Option<String> {
-        if self.plan.recreate {
+        if self.limits.recreate {
             let mut waiting = false;
             for (at, set) in self.sets.iter_mut().enumerate() {
                 if Some(at) != new {
@@ -163,17 +165,17 @@ impl Reconcile<'_> {
             return match new {
                 _ if waiting => None,
                 Some(new) => {
-                    self.sets[new].numbers.wanted = self.plan.desired;
+                    self.sets[new].numbers.wanted = self.limits.desired;
                     None
                 }
-                None => self.make(),
+                None => self.create_replica_set(),
             };
         }
-        let Some(new) = new else { return self.make() };
+        let Some(new) = new else { return self.create_replica_set() };
         let mut newest = self.sets[new].numbers.clone();
         let others = (0..self.sets.len()).filter(|at| *at != new).collect::<Vec<_>>();
-        let mut old: Vec<Set> = others.iter().map(|at| self.sets[*at].numbers.clone()).collect();
-        rollout::roll(self.plan, &mut newest, &mut old);
+        let mut old: Vec<SetSize> = others.iter().map(|at| self.sets[*at].numbers.clone()).collect();
+        rollout::roll(self.limits, &mut newest, &mut old);
         self.sets[new].numbers = newest;
         for (at, numbers) in others.into_iter().zip(old) {
             self.sets[at].numbers = numbers;
@@ -181,8 +183,8 @@ impl Reconcile<'_> {
         None
     }
 
-    /// A ReplicaSet for the present template.
-    fn make(&mut self) -> Option<String> {
+    /// Creates a ReplicaSet for the current template and returns its name.
+    fn create_replica_set(&mut self) -> Option<String> {
         let namespace = &*self.object.key.namespace;
         if self.view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_some()) {
             return None;
@@ -201,26 +203,26 @@ impl Reconcile<'_> {
         }
         let owner = controller_reference("apps/v1", "Deployment", self.object);
         let mut new = history::replica_set(&self.value, &name, &hash, owner);
-        let others: Vec<Set> = self.sets.iter().map(|set| set.numbers.clone()).collect();
-        let replicas = rollout::start(self.plan, &others);
+        let others: Vec<SetSize> = self.sets.iter().map(|set| set.numbers.clone()).collect();
+        let replicas = rollout::initial_replicas(self.limits, &others);
         set(&mut new, &["spec", "replicas"], replicas);
-        history::note_size(&mut new, self.plan.desired, self.plan.most());
+        history::record_size(&mut new, self.limits.desired, self.limits.max_pods());
         let revision = self.sets.iter().map(|set| history::revision(&set.value)).max().unwrap_or(0) + 1;
         history::set_revision(&mut new, revision);
         history::set_revision_of_deployment(&mut self.value, revision);
         self.writes.extend(create(SETS, &new));
-        self.tell_scaled(&name, 0, replicas);
+        self.record_scaling(&name, 0, replicas);
         self.note = format!("new {name} of {replicas}");
         Some(name)
     }
 
-    /// Sees to it that the newest ReplicaSet has the highest revision, and what its Deployment says of pods.
+    /// Gives the new ReplicaSet the highest revision, and the Deployment's annotations and `minReadySeconds`.
     fn mark_newest(&mut self, new: usize) {
         let others = self.sets.iter().enumerate().filter(|(at, _)| *at != new);
         let highest = others.map(|(_, set)| history::revision(&set.value)).max().unwrap_or(0);
         let newest = &mut self.sets[new].value;
         let revision = history::revision(newest).max(highest + 1);
-        history::take_annotations(&self.value, newest);
+        history::copy_annotations(&self.value, newest);
         history::set_revision(newest, revision);
         let wait = number(&self.value, "/spec/minReadySeconds");
         if wait.unwrap_or(0) != number(newest, "/spec/minReadySeconds").unwrap_or(0) {
@@ -230,30 +232,30 @@ impl Reconcile<'_> {
         history::set_revision_of_deployment(&mut self.value, revision);
     }
 
-    /// Writes the ReplicaSets as they shall be, the history's end, and the status.
-    fn conclude(&mut self, new: Option<usize>, created: Option<String>, resize: bool) -> Option<Millis> {
+    /// Writes the ReplicaSets and the status, and prunes the history. Returns the progress deadline.
+    fn write_all(&mut self, new: Option<usize>, created: Option<String>, resize: bool) -> Option<Millis> {
         let counts = self.counts(new);
         for at in 0..self.sets.len() {
             self.write_set(at, Some(at) == new, resize);
         }
-        if complete(self.plan, counts) && created.is_none() {
-            self.forget_old(new);
+        if complete(self.limits, counts) && created.is_none() {
+            self.prune_history(new);
         }
         let newest = match (created, new) {
-            (Some(name), _) => Newest::Created(name),
-            (None, Some(new)) => Newest::Found(self.sets[new].object.key.name.to_string()),
-            (None, None) => Newest::None,
+            (Some(name), _) => NewReplicaSet::Created(name),
+            (None, Some(new)) => NewReplicaSet::Found(self.sets[new].object.key.name.to_string()),
+            (None, None) => NewReplicaSet::None,
         };
         let mut value = self.value.clone();
-        let wake_at = put_status(&mut value, self.plan, counts, &newest, self.now);
+        let wake_at = put_status(&mut value, self.limits, counts, &newest, self.now);
         self.writes.extend(replace(self.object, &value));
         wake_at
     }
 
-    fn counts(&self, new: Option<usize>) -> Counts {
-        let of = |set: &Owned, member: &str| number(&set.value, &format!("/status/{member}")).unwrap_or(0);
+    fn counts(&self, new: Option<usize>) -> DeploymentCounts {
+        let of = |set: &OwnedSet, member: &str| number(&set.value, &format!("/status/{member}")).unwrap_or(0);
         let sum = |member: &str| self.sets.iter().map(|set| of(set, member)).sum();
-        Counts {
+        DeploymentCounts {
             replicas: sum("replicas"),
             updated: new.map_or(0, |new| of(&self.sets[new], "replicas")),
             ready: sum("readyReplicas"),
@@ -271,18 +273,18 @@ impl Reconcile<'_> {
             bump_generation(&mut set.value);
         }
         if wanted != was || newest || (resize && wanted > 0) {
-            history::note_size(&mut set.value, self.plan.desired, self.plan.most());
+            history::record_size(&mut set.value, self.limits.desired, self.limits.max_pods());
         }
         let name = set.object.key.name.to_string();
         self.writes.extend(replace(&set.object, &set.value));
         if wanted != was {
-            self.tell_scaled(&name, was, wanted);
+            self.record_scaling(&name, was, wanted);
             let space = if self.note.is_empty() { "" } else { ", " };
             self.note = format!("{}{space}{name} {was}->{wanted}", self.note);
         }
     }
 
-    fn tell_scaled(&mut self, name: &str, was: i64, wanted: i64) {
+    fn record_scaling(&mut self, name: &str, was: i64, wanted: i64) {
         let way = if wanted >= was { "up" } else { "down" };
         let message = format!("Scaled {way} replica set {name} from {was} to {wanted}");
         let report = KubernetesEvent {
@@ -295,16 +297,16 @@ impl Reconcile<'_> {
     }
 
     /// Deletes the oldest empty ReplicaSets beyond the history limit.
-    fn forget_old(&mut self, new: Option<usize>) {
+    fn prune_history(&mut self, new: Option<usize>) {
         let limit = number(&self.value, "/spec/revisionHistoryLimit").and_then(|limit| usize::try_from(limit).ok());
-        let mut old: Vec<&Owned> =
+        let mut old: Vec<&OwnedSet> =
             (0..).zip(&self.sets).filter(|(at, _)| Some(*at) != new).map(|(_, set)| set).collect();
         old.sort_by_key(|set| history::revision(&set.value));
         let surplus = old.len().saturating_sub(limit.unwrap_or(REVISION_HISTORY));
         for set in old.into_iter().take(surplus) {
             let count = |path: &str| number(&set.value, path).unwrap_or(0);
             let seen = count("/metadata/generation") <= count("/status/observedGeneration");
-            // A set that this decision writes goes another time: one command writes a key once.
+            // A command may write each key only once, so a later decision deletes a set that is written now.
             let written = self.writes.iter().any(|write| write.key == set.object.key);
             if count("/spec/replicas") == 0 && count("/status/replicas") == 0 && seen && !written {
                 self.writes.extend(begin_deletion(&set.object, "", self.now));

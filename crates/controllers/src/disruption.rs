@@ -1,5 +1,5 @@
-//! PodDisruptionBudget: how many of its pods are healthy, how many it wants, and so how many may be evicted now. It only counts: the
-//! eviction spends (apiserver), and nobody else takes pods away in its name.
+//! The disruption controller: computes how many pods each PodDisruptionBudget allows to be evicted. The API server's
+//! eviction handler consumes this budget.
 mod scale;
 
 use crate::framework::controller::Controller;
@@ -19,6 +19,7 @@ use api::unstructured::{at, list, number, set, share, text, unset};
 use api::watch_event::{EventType, WatchEvent};
 use serde_json::{Map, Value};
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "poddisruptionbudgets.policy";
@@ -31,13 +32,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
         "pods" => {
-            let speaks = |budget: &&Arc<Object>| {
+            let selects = |budget: &&Arc<Object>| {
                 let selector = selector(&budget.value());
                 [Some(object), event.before.as_ref()].into_iter().flatten().any(|pod| selector.matches(&pod.facet))
             };
-            budgets().filter(speaks).map(|budget| budget.key.clone()).collect()
+            budgets().filter(selects).map(|budget| budget.key.clone()).collect()
         }
-        // How many pods are expected is theirs to say. Custom kinds are asked when their pods change.
+        // These kinds determine the expected pod count. The scale of a custom kind is read when its pods change.
         resource if scale::BUILT_IN.contains(&resource) && resized(event) => {
             budgets().map(|budget| budget.key.clone()).collect()
         }
@@ -59,7 +60,7 @@ fn selector(budget: &Value) -> LabelSelector {
     LabelSelector::of(at(budget, "/spec/selector")).unwrap_or_else(|_| LabelSelector::of_map(&Value::Null))
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Decision::idle();
     };
@@ -67,11 +68,11 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     let selector = selector(&value);
     let selected = view.list("pods", Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
     let pods = selected.map(Pod::read).collect();
-    Turn { view, object, value, pods, now, writes: Vec::new() }.decide()
+    BudgetSync { view, object, value, pods, now, writes: Vec::new() }.decide()
 }
 
 /// One decision about one budget.
-struct Turn<'a> {
+struct BudgetSync<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
@@ -81,13 +82,13 @@ struct Turn<'a> {
     writes: Vec<Write>,
 }
 
-/// Evictions that were granted and whose pods are still there, by pod; and when the first of them is no longer believed.
-struct Disrupted {
+/// `status.disruptedPods`: granted evictions whose pods still exist, and when the first entry expires.
+struct DisruptedPods {
     pods: Map<String, Value>,
     until: Option<Millis>,
 }
 
-impl Turn<'_> {
+impl BudgetSync<'_> {
     fn decide(mut self) -> Decision {
         let mut value = self.value.clone();
         let (note, wake_at) = match self.expected() {
@@ -98,20 +99,20 @@ impl Turn<'_> {
                 self.count(&mut value, &disrupted, [healthy, desired, expected, allowed]);
                 (format!("{healthy} of {expected} healthy, {desired} wanted"), disrupted.until)
             }
-            Err(why) => {
+            Err(error) => {
                 set(&mut value, &["status", "disruptionsAllowed"], 0);
-                self.say(&mut value, "SyncFailed", &why);
-                (why, None)
+                self.set_condition(&mut value, "SyncFailed", &error);
+                (error, None)
             }
         };
         if let Some(write) = replace(self.object, &value) {
-            self.tell(&value);
+            self.record_event(&value);
             self.writes.push(write);
         }
         Decision { wake_at, ..Decision::one(self.writes, note) }
     }
 
-    /// How many pods there should be, and how many of them healthy.
+    /// Returns `expectedPods` and `desiredHealthy`.
     fn expected(&self) -> Result<(i64, i64), String> {
         let (most, least) = (at(&self.value, "/spec/maxUnavailable"), at(&self.value, "/spec/minAvailable"));
         let wrong = |what: &Value| format!("invalid value for IntOrString: {what}");
@@ -132,10 +133,10 @@ impl Turn<'_> {
         }
     }
 
-    /// What is left of the evictions that were granted: a pod that is going or gone needs no note, and one that is still there after
-    /// two minutes will not go.
-    fn disrupted(&mut self) -> Disrupted {
-        let mut left = Disrupted { pods: Map::new(), until: None };
+    /// Prunes `status.disruptedPods`. An entry is removed when its pod is terminating or deleted, or after
+    /// `DISRUPTED_MILLIS`.
+    fn disrupted(&mut self) -> DisruptedPods {
+        let mut left = DisruptedPods { pods: Map::new(), until: None };
         let noted = at(&self.value, "/status/disruptedPods").clone();
         for pod in self.pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
             let name = &*pod.object.key.name;
@@ -166,7 +167,7 @@ impl Turn<'_> {
         i64::try_from(self.pods.iter().filter(counts).count()).unwrap_or(i64::MAX)
     }
 
-    fn count(&self, value: &mut Value, disrupted: &Disrupted, counts: [i64; 4]) {
+    fn count(&self, value: &mut Value, disrupted: &DisruptedPods, counts: [i64; 4]) {
         let members = ["currentHealthy", "desiredHealthy", "expectedPods", "disruptionsAllowed"];
         for (member, count) in members.iter().zip(counts) {
             set(value, &["status", member], count);
@@ -178,11 +179,11 @@ impl Turn<'_> {
         }
         set(value, &["status", "observedGeneration"], number(value, "/metadata/generation").unwrap_or(0));
         let [.., allowed] = counts;
-        self.say(value, if allowed > 0 { "SufficientPods" } else { "InsufficientPods" }, "");
+        self.set_condition(value, if allowed > 0 { "SufficientPods" } else { "InsufficientPods" }, "");
     }
 
-    /// The condition, which says whether a pod may be evicted now.
-    fn say(&self, value: &mut Value, reason: &str, message: &str) {
+    /// Sets the condition `DisruptionAllowed`.
+    fn set_condition(&self, value: &mut Value, reason: &str, message: &str) {
         let status = if reason == "SufficientPods" { "True" } else { "False" };
         put(value, StatusCondition { kind: "DisruptionAllowed", status, reason, message }, self.now, false);
         let observed = number(value, "/status/observedGeneration").unwrap_or(0);
@@ -193,8 +194,8 @@ impl Turn<'_> {
         set(value, &["status", "conditions"], conditions);
     }
 
-    /// What an operator should know of, told when the status changes.
-    fn tell(&mut self, value: &Value) {
+    /// Records an Event if the count failed or no pod matches. Called when the status changes.
+    fn record_event(&mut self, value: &Value) {
         let failed =
             conditions::find(value, "DisruptionAllowed").filter(|found| text(found, "/reason") == "SyncFailed");
         let message;

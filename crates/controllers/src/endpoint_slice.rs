@@ -1,8 +1,8 @@
-//! EndpointSlices of Services with selectors: which pods answer, on which ports. It never touches slices that another manages,
-//! nor Services without selectors.
+//! The EndpointSlice controller: lists the pods and ports of each Service that has a selector. It ignores slices of
+//! other managers.
 use crate::framework::controller::Controller;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
-use crate::framework::pods::free_name;
+use crate::framework::pods::generate_name;
 use crate::framework::selectors::of_labels;
 use crate::framework::service_endpoints::target;
 use crate::framework::writes::{create, remove, replace};
@@ -13,12 +13,12 @@ use api::injected_bugs::{Bug, injected};
 use api::kinds::conditions::{find, is_true};
 use api::object::Object;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{at, flag, list, number, text};
 use api::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "services";
@@ -36,7 +36,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         RESOURCE => vec![object.key.clone()],
         SLICES => states().find_map(|slice| controller_key(slice, "Service", RESOURCE)).into_iter().collect(),
         "pods" => {
-            // A pod that runs nowhere has no address: it was not, and is not, in any slice.
+            // An unbound pod has no IP address, so it is in no slice.
             if states().all(|pod| pod.facet.field("spec.nodeName").is_none_or(str::is_empty)) {
                 return Vec::new();
             }
@@ -55,7 +55,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Decision::idle();
     };
@@ -65,7 +65,7 @@ fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
     }
     let Some(selector) = of_labels(at(&service, "/spec/selector")) else { return Decision::idle() };
     let pods = view.list("pods", Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
-    // Named target ports may differ from pod to pod; each set of numbers has slices of its own.
+    // A named target port can differ between pods. Each set of port numbers has its own slices.
     let mut groups: BTreeMap<String, (Vec<Value>, Vec<Value>)> = BTreeMap::new();
     for pod in pods {
         let pod = pod.value();
@@ -76,7 +76,7 @@ fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
         }
     }
     if groups.is_empty() {
-        // A Service that nothing answers still has a slice, so that its readers know.
+        // A Service without endpoints has an empty slice, so readers can see that it was reconciled.
         groups.insert(String::new(), (Vec::new(), Vec::new()));
     }
     let slices: Vec<&Arc<Object>> = controlled(view, SLICES, object)
@@ -106,40 +106,43 @@ fn reconcile(
         let own: Vec<&Arc<Object>> = own;
         let mut kept: Vec<(&Arc<Object>, Vec<Value>)> = Vec::new();
         for slice in own {
-            let held = list(&slice.value(), "/endpoints")
+            let contents = list(&slice.value(), "/endpoints")
                 .iter()
                 .filter_map(|old| {
-                    let gone = injected(Bug::KeepsGoneEndpoints).then(|| old.clone());
-                    left.remove(text(old, "/targetRef/uid")).or(gone)
+                    let stale = injected(Bug::KeepsGoneEndpoints).then(|| old.clone());
+                    left.remove(text(old, "/targetRef/uid")).or(stale)
                 })
                 .collect();
-            kept.push((slice, held));
+            kept.push((slice, contents));
         }
         let mut new = left.into_values();
-        for (_, held) in &mut kept {
-            let room = SLICE_ENDPOINTS.saturating_sub(held.len());
-            held.extend(new.by_ref().take(room));
+        for (_, contents) in &mut kept {
+            let capacity = SLICE_ENDPOINTS.saturating_sub(contents.len());
+            contents.extend(new.by_ref().take(capacity));
         }
-        let empty_ones = kept.iter().filter(|(_, held)| held.is_empty()).count();
+        let empty_ones = kept.iter().filter(|(_, contents)| contents.is_empty()).count();
         let all_empty = empty_ones == kept.len();
-        for (at, (slice, held)) in kept.iter().enumerate() {
-            // One empty slice stays if there is nothing else; the rest go.
-            if held.is_empty() && !(all_empty && at == 0) {
+        for (at, (slice, contents)) in kept.iter().enumerate() {
+            // Delete empty slices, but keep one if all are empty.
+            if contents.is_empty() && !(all_empty && at == 0) {
                 writes.push(remove(slice));
             } else {
                 let name = slice.key.name.to_string();
-                writes.extend(replace(slice, &slice_value(object, service, &name, &ports, held, Some(&slice.value()))));
+                writes.extend(replace(
+                    slice,
+                    &slice_value(object, service, &name, &ports, contents, Some(&slice.value())),
+                ));
             }
         }
         loop {
-            let held: Vec<Value> = new.by_ref().take(SLICE_ENDPOINTS).collect();
-            if held.is_empty() && !kept.is_empty() {
+            let contents: Vec<Value> = new.by_ref().take(SLICE_ENDPOINTS).collect();
+            if contents.is_empty() && !kept.is_empty() {
                 break;
             }
-            let stem = format!("{}-", object.key.name);
-            let name = free_name(view, SLICES, &object.key.namespace, &stem, object.uid, &mut count);
-            let more = !held.is_empty();
-            writes.extend(create(SLICES, &slice_value(object, service, &name, &ports, &held, None)));
+            let prefix = format!("{}-", object.key.name);
+            let name = generate_name(view, SLICES, &object.key.namespace, &prefix, object.uid, &mut count);
+            let more = !contents.is_empty();
+            writes.extend(create(SLICES, &slice_value(object, service, &name, &ports, &contents, None)));
             if !more || new.len() == 0 {
                 break;
             }
@@ -177,7 +180,7 @@ fn slice_value(
     })
 }
 
-/// The pod as an endpoint; `None` if it has no address, has finished, or may not be found yet.
+/// Returns the pod's endpoint, or `None` if the pod has no IP address or has finished.
 fn endpoint(view: &View, service: &Value, pod: &Value) -> Option<Value> {
     let address = text(pod, "/status/podIP");
     let phase = text(pod, "/status/phase");
@@ -205,7 +208,7 @@ fn endpoint(view: &View, service: &Value, pod: &Value) -> Option<Value> {
     Some(endpoint)
 }
 
-/// The Service's ports as this pod has them; a name the pod does not know is left out.
+/// Resolves the Service's target ports for this pod, omitting named ports that the pod lacks.
 fn ports(service: &Value, pod: &Value) -> Vec<Value> {
     let mut ports: Vec<Value> = list(service, "/spec/ports").iter().filter_map(|port| target(port, pod)).collect();
     ports.sort_by_cached_key(Value::to_string);

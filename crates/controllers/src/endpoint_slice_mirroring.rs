@@ -1,20 +1,20 @@
-//! Slices of Endpoints that somebody made by hand for a Service without a selector, so that nodes route to them (KEP-752). It never
-//! touches slices of other managers, nor mirrors what asks not to be.
+//! Mirrors user-written Endpoints of Services without a selector into EndpointSlices, so that nodes route to them
+//! (KEP-752). It honours the label `skip-mirror` and ignores slices of other managers.
 use crate::framework::controller::Controller;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
-use crate::framework::pods::free_name;
+use crate::framework::pods::generate_name;
 use crate::framework::writes::{create, remove, replace};
 use crate::limits::ENDPOINTS_ADDRESSES;
 use api::decision::Decision;
 use api::object::Object;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{at, list, number, text};
 use api::watch_event::WatchEvent;
 use core::net::IpAddr;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "endpoints";
@@ -24,8 +24,8 @@ const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
-/// Annotations that speak of the Endpoints alone.
-const OWN: [&str; 2] =
+/// Annotations that are not copied to the slices.
+const NOT_COPIED: [&str; 2] =
     ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "endpoint_slice_mirroring", keys, all, decide };
@@ -44,8 +44,8 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
-    // With the Endpoints their slices go by themselves: they are owned.
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
+    // The garbage collector deletes the slices of deleted Endpoints.
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Decision::idle();
     };
@@ -71,8 +71,8 @@ fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
                 writes.extend(replace(known, &make(&known.key.name, generation)));
             }
             None => {
-                let stem = format!("{}-", key.name);
-                let name = free_name(view, SLICES, &key.namespace, &stem, object.uid, &mut count);
+                let prefix = format!("{}-", key.name);
+                let name = generate_name(view, SLICES, &key.namespace, &prefix, object.uid, &mut count);
                 writes.extend(create(SLICES, &make(&name, 1)));
             }
         }
@@ -98,14 +98,14 @@ fn groups(value: &Value) -> Groups {
     for subset in list(value, "/subsets") {
         let ports: Vec<Value> = list(subset, "/ports").iter().map(port).collect();
         let signature = Value::from(ports.clone()).to_string();
-        let mut room = ENDPOINTS_ADDRESSES;
+        let mut capacity = ENDPOINTS_ADDRESSES;
         for (member, ready) in [("/addresses", true), ("/notReadyAddresses", false)] {
             for address in list(subset, member) {
                 let Ok(ip) = text(address, "/ip").parse::<IpAddr>() else { continue };
-                if room == 0 {
+                if capacity == 0 {
                     break;
                 }
-                room -= 1;
+                capacity -= 1;
                 let family = if ip.is_ipv6() { "IPv6" } else { "IPv4" };
                 let group = groups.entry((family, signature.clone())).or_insert_with(|| (ports.clone(), Vec::new()));
                 group.1.push(endpoint(address, ip, ready));
@@ -146,7 +146,7 @@ fn slice(
     labels.insert("kubernetes.io/service-name".into(), own.into());
     labels.insert(MANAGER_LABEL.into(), MANAGER.into());
     let mut annotations = at(value, "/metadata/annotations").as_object().cloned().unwrap_or_default();
-    annotations.retain(|name, _| !OWN.contains(&name.as_str()));
+    annotations.retain(|name, _| !NOT_COPIED.contains(&name.as_str()));
     let mut slice = json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": family,
         "metadata": {"name": name, "generateName": format!("{own}-"), "namespace": &*object.key.namespace,

@@ -1,5 +1,5 @@
-//! Endpoints of Services with selectors: what EndpointSlices say, as clients read it that know none. It leaves alone what belongs to
-//! Services without selectors, or to none.
+//! The Endpoints controller: maintains the Endpoints of each Service that has a selector, for clients that do not read
+//! EndpointSlices.
 use crate::framework::controller::Controller;
 use crate::framework::owner_references::controller_key;
 use crate::framework::selectors::of_labels;
@@ -11,12 +11,12 @@ use api::decision::Decision;
 use api::kinds::conditions::{find, is_true};
 use api::object::Object;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{at, flag, list, set, text, unset};
 use api::watch_event::WatchEvent;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const SERVICES: &str = "services";
@@ -25,13 +25,13 @@ const SLICES: &str = "endpointslices.discovery.k8s.io";
 const MANAGER_LABEL: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 const HEADLESS: &str = "service.kubernetes.io/headless";
-/// Since when what is said is so: the readiness of a pod, or the Service.
+/// The time of the pod or Service change that caused the last update.
 const TRIGGERED: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
-/// Who elects leaders by Endpoints keeps them without a Service.
+/// Marks Endpoints that are used for leader election and need no Service.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
-/// A key is that of the Service, there or gone.
+/// Keys are Services, including deleted ones.
 pub(crate) const CONTROLLER: Controller = Controller { name: "endpoints", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
@@ -42,7 +42,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             let key = Key::new(SERVICES, &object.key.namespace, &object.key.name);
             if view.get_key(&key).is_some() { vec![key] } else { Vec::new() }
         }
-        // Whatever of a pod matters here is in its slice too, so that not every event of a pod need be looked at twice.
+        // Every relevant pod change also changes a slice, so pod events need not be matched a second time.
         SLICES => controller_key(object, "Service", SERVICES).into_iter().collect(),
         _ => Vec::new(),
     }
@@ -55,11 +55,11 @@ fn all(view: &View) -> Vec<Key> {
     services.chain(left.filter(|key| view.get_key(key).is_none())).collect()
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let known = view.get(RESOURCE, &key.namespace, &key.name);
     let Some(object) = view.get_key(key) else {
         let left = known.filter(|known| at(&known.value(), "/metadata/annotations").get(LEADER).is_none());
-        return Decision::one(left.map(|left| remove(left)).into_iter().collect(), "its Service is gone");
+        return Decision::one(left.map(|left| remove(left)).into_iter().collect(), "the Service was deleted");
     };
     let service = object.value();
     if object.facet.deleting.is_some() || text(&service, "/spec/type") == "ExternalName" {
@@ -118,7 +118,7 @@ fn put(value: &mut Value, path: &[&str], new: Option<String>) {
     }
 }
 
-/// The Service's own labels, and what tells whose Endpoints these are.
+/// Returns the Service's labels plus the `managed-by` and `headless` labels.
 fn labels(service: &Value) -> Map<String, Value> {
     let mut labels = at(service, "/metadata/labels").as_object().cloned().unwrap_or_default();
     labels.remove(HEADLESS);
@@ -129,19 +129,19 @@ fn labels(service: &Value) -> Map<String, Value> {
     labels
 }
 
-/// When what is newly said began: of new Endpoints their Service, else the newest readiness that was not told of yet. Nothing is
-/// remembered between decisions, so two changes that are told of at once have the time of the later.
+/// Returns the trigger time: the Service's creation time for new Endpoints, otherwise the newest readiness change after
+/// the previous trigger time. Two changes in one update get the later time.
 fn triggered(old: Option<&Value>, service: &Value, pods: &[Value]) -> Option<String> {
     let Some(old) = old else { return Some(text(service, "/metadata/creationTimestamp").to_owned()) };
-    let told = text(at(old, "/metadata/annotations").get(TRIGGERED).unwrap_or(&Value::Null), "");
+    let previous = text(at(old, "/metadata/annotations").get(TRIGGERED).unwrap_or(&Value::Null), "");
     let times = pods.iter().filter_map(|pod| find(pod, "Ready")).map(|ready| text(ready, "/lastTransitionTime"));
-    times.filter(|time| *time > told).max().map(str::to_owned)
+    times.filter(|time| *time > previous).max().map(str::to_owned)
 }
 
 /// An address and whether it is ready, by address and uid of its pod.
 type Addresses = BTreeMap<(String, String), (Value, bool)>;
 
-/// The pods that are told of, grouped by the ports that they have in common.
+/// Groups the pods' addresses by their common ports.
 fn subsets(service: &Value, pods: &[Value]) -> Vec<Value> {
     let publish = flag(service, "/spec/publishNotReadyAddresses");
     let mut by_port: BTreeMap<String, (Option<Value>, Addresses)> = BTreeMap::new();
@@ -163,7 +163,7 @@ fn subsets(service: &Value, pods: &[Value]) -> Vec<Value> {
             group.1.insert(name.clone(), (address.clone(), ready));
         }
     }
-    // Ports that the same addresses have are told of together.
+    // Ports with the same addresses share a subset.
     let mut groups: BTreeMap<Vec<(String, String)>, (Vec<Value>, Addresses)> = BTreeMap::new();
     for (port, addresses) in by_port.into_values() {
         let names = addresses.keys().cloned().collect();
@@ -187,11 +187,11 @@ fn subset(ports: Vec<Value>, addresses: Addresses) -> Value {
     subset.into()
 }
 
-/// The pod's address; `None` if it has none, has finished, or is going.
+/// Returns the pod's address. Returns `None` if it has no IP, has finished, or is terminating and `publish` is false.
 fn address(service: &Value, pod: &Value, publish: bool) -> Option<Value> {
     let ip = text(pod, "/status/podIP");
-    let going = !at(pod, "/metadata/deletionTimestamp").is_null();
-    if ip.is_empty() || matches!(text(pod, "/status/phase"), "Succeeded" | "Failed") || (going && !publish) {
+    let terminating = !at(pod, "/metadata/deletionTimestamp").is_null();
+    if ip.is_empty() || matches!(text(pod, "/status/phase"), "Succeeded" | "Failed") || (terminating && !publish) {
         return None;
     }
     let mut address = json!({"ip": ip, "nodeName": text(pod, "/spec/nodeName"),
@@ -204,16 +204,16 @@ fn address(service: &Value, pod: &Value, publish: bool) -> Option<Value> {
     Some(address)
 }
 
-/// Leaves as many addresses as one object holds, those that are ready before the others; whether any was left out.
+/// Keeps at most `ENDPOINTS_ADDRESSES` addresses, ready ones first. Returns whether any was removed.
 fn truncate(subsets: &mut Vec<Value>) -> bool {
-    let mut room = ENDPOINTS_ADDRESSES;
+    let mut capacity = ENDPOINTS_ADDRESSES;
     let mut over = false;
     for member in ["addresses", "notReadyAddresses"] {
         for subset in subsets.iter_mut().filter_map(Value::as_object_mut) {
             let Some(addresses) = subset.get_mut(member).and_then(Value::as_array_mut) else { continue };
-            over |= addresses.len() > room;
-            addresses.truncate(room);
-            room -= addresses.len();
+            over |= addresses.len() > capacity;
+            addresses.truncate(capacity);
+            capacity -= addresses.len();
             if addresses.is_empty() {
                 subset.remove(member);
             }

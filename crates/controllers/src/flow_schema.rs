@@ -1,13 +1,13 @@
-//! The condition `Dangling` of a FlowSchema: whether its priority level is there. It writes nothing else, and queues nothing.
+//! Sets the condition `Dangling` of each FlowSchema, which is true if its PriorityLevelConfiguration is missing.
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
 use api::decision::Decision;
 use api::flow_control::{LEVELS, SCHEMAS};
 use api::kinds::conditions::{StatusCondition, put};
 use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::text;
 use api::watch_event::{EventType, WatchEvent};
+use store::context::Context;
 use store::view::View;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "flow_schema", keys, all, decide };
@@ -16,7 +16,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
         SCHEMAS if event.act != EventType::Deleted => vec![key.clone()],
-        // A level that comes or goes: few schemas there are, and whose it is their own text tells.
+        // There are few schemas, so check all of them when a level is created or deleted.
         LEVELS if event.act != EventType::Modified => all(view),
         _ => Vec::new(),
     }
@@ -26,7 +26,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(SCHEMAS, None).map(|schema| schema.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(schema) = view.get_key(key) else { return Decision::idle() };
     let before = schema.value();
     let level = text(&before, "/spec/priorityLevelConfiguration/name").to_owned();

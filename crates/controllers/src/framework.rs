@@ -7,7 +7,7 @@ pub(crate) mod objects;
 pub(crate) mod owner_lookup;
 pub(crate) mod owner_references;
 pub(crate) mod pods;
-pub(crate) mod quota;
+pub mod quota;
 pub(crate) mod retry_rejected;
 pub(crate) mod selectors;
 pub(crate) mod service_endpoints;

@@ -1,11 +1,12 @@
-//! Garbage: what is owned goes with its last owner, in the background, before it (foreground) or not at all (orphan).
-//! It never takes an object whose owner's kind nobody knows, nor an object of the cluster for an owner in a namespace.
+//! The garbage collector: deletes objects whose owners are all deleted, and implements foreground and orphan deletion.
+//!
+//! It never deletes an object with an owner of an unknown kind, or a cluster-scoped object with a namespaced owner.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::owner_lookup::{self, OwnerLookup};
 use crate::framework::owner_references::without_owners;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
-use crate::limits::SWEEP_DRAFTS;
+use crate::limits::SWEEP_COMMANDS;
 use api::command::{Change, Write};
 use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
@@ -17,31 +18,32 @@ use api::unstructured::{list, set, text};
 use api::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
-/// Who writes the events, as in Kubernetes.
+/// The source component of Events, as in Kubernetes.
 const COMPONENT: &str = "garbage-collector-controller";
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
 
-/// Keys are objects of any kind: those that are owned, and those that end with a word about what they own.
+/// Keys are objects of any kind that have owners, or that are being deleted and have finalizers.
 pub(crate) const CONTROLLER: Controller = Controller { name: "garbage", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let before = event.before.as_deref();
     let mut keys = Vec::new();
-    let gone = event.act == EventType::Deleted;
+    let deleted = event.act == EventType::Deleted;
     let ending = |object: &Object| object.facet.deleting.is_some() && object.facet.finalizers;
     let owners_changed = before.is_none_or(|before| before.facet.owners != object.facet.owners);
-    if !gone && ((owners_changed && !object.facet.owners.is_empty()) || ending(object)) {
+    if !deleted && ((owners_changed && !object.facet.owners.is_empty()) || ending(object)) {
         keys.push(object.key.clone());
     }
-    if gone || (ending(object) && !before.is_some_and(ending)) {
+    if deleted || (ending(object) && !before.is_some_and(ending)) {
         keys.extend(view.list_by_owner(object.uid).map(|dependent| dependent.key.clone()));
     }
-    // An owner in its foreground deletion waits for this one to go, or to be let go.
-    if let Some(before) = before.filter(|before| !before.facet.owners.is_empty() && (gone || owners_changed)) {
+    // An owner in foreground deletion may be waiting for this dependent.
+    if let Some(before) = before.filter(|before| !before.facet.owners.is_empty() && (deleted || owners_changed)) {
         let value = before.value();
         let references = list(&value, "/metadata/ownerReferences").iter();
         keys.extend(references.filter_map(|reference| owner_lookup::key(view, &before.key.namespace, reference)));
@@ -57,30 +59,30 @@ fn all(view: &View) -> Vec<Key> {
     view.all().filter(concerned).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key) else { return Decision::idle() };
     if object.facet.deleting.is_some() {
-        return end(view, object);
+        return finalize_owner(view, object);
     }
-    if object.facet.owners.is_empty() { Decision::idle() } else { own(view, object, now) }
+    if object.facet.owners.is_empty() { Decision::idle() } else { collect_dependent(view, object, now) }
 }
 
 fn has_finalizer(object: &Object, name: &str) -> bool {
     object.facet.finalizers && list(&object.value(), "/metadata/finalizers").iter().any(|finalizer| finalizer == name)
 }
 
-/// An object that ends: its dependents are let go first, or gone first, as its finalizers say.
-fn end(view: &View, object: &Arc<Object>) -> Decision {
+/// Handles the finalizers `orphan` and `foregroundDeletion` of an object that is being deleted.
+fn finalize_owner(view: &View, object: &Arc<Object>) -> Decision {
     if has_finalizer(object, ORPHAN) {
         let uid = object.uid.to_string();
         let released = |dependent: &Arc<Object>| replace(dependent, &without_owners(dependent, |owner| owner == uid));
         let mut writes = view.list_by_owner(object.uid).filter_map(released).peekable();
         if writes.peek().is_none() {
-            return Decision::one(drop_finalizer(object, ORPHAN).into_iter().collect(), "no dependents left to let go");
+            return Decision::one(drop_finalizer(object, ORPHAN).into_iter().collect(), "all dependents are orphaned");
         }
         let mut decision = Decision::default();
-        for _ in 0..SWEEP_DRAFTS {
-            decision.push(batch(&mut writes), format!("let go by {}", object.key));
+        for _ in 0..SWEEP_COMMANDS {
+            decision.push(batch(&mut writes), format!("orphaned by {}", object.key));
         }
         return decision;
     }
@@ -92,57 +94,54 @@ fn end(view: &View, object: &Arc<Object>) -> Decision {
     Decision::idle()
 }
 
-/// An owned object: it stays while one of its owners does.
-fn own(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
+/// Deletes a dependent that has no live owner. Otherwise removes its references to deleted owners.
+fn collect_dependent(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
     let value = object.value();
-    let (mut solid, mut gone, mut waiting, mut events) = (0, Vec::new(), Vec::new(), Vec::new());
+    let (mut live, mut deleted, mut waiting, mut events) = (0, Vec::new(), Vec::new(), Vec::new());
     for reference in list(&value, "/metadata/ownerReferences") {
         let uid = text(reference, "/uid").to_owned();
         match owner_lookup::find(view, &object.key.namespace, reference) {
             OwnerLookup::Unknown => return Decision::idle(),
             OwnerLookup::Invalid => {
                 let event = invalid_namespace(view, &value, reference, now);
-                return Decision::one(
-                    event.into_iter().collect(),
-                    "an object of the cluster names an owner in a namespace",
-                );
+                return Decision::one(event.into_iter().collect(), "a cluster-scoped object has a namespaced owner");
             }
-            OwnerLookup::Gone => {
+            OwnerLookup::NotFound => {
                 if owner_lookup::anywhere(view, reference) {
                     events.extend(invalid_namespace(view, &value, reference, now));
                 }
-                gone.push(uid);
+                deleted.push(uid);
             }
-            OwnerLookup::There(owner) if owner.facet.deleting.is_some() && has_finalizer(owner, FOREGROUND) => {
+            OwnerLookup::Found(owner) if owner.facet.deleting.is_some() && has_finalizer(owner, FOREGROUND) => {
                 waiting.push(uid)
             }
-            OwnerLookup::There(owner) if injected(Bug::CollectsYoung) && owner.created.0 + 1_000 > now.0 => {
-                gone.push(uid)
+            OwnerLookup::Found(owner) if injected(Bug::CollectsYoung) && owner.created.0 + 1_000 > now.0 => {
+                deleted.push(uid)
             }
-            OwnerLookup::There(_) => solid += 1,
+            OwnerLookup::Found(_) => live += 1,
         }
     }
-    if solid > 0 {
-        if gone.is_empty() && waiting.is_empty() {
+    if live > 0 {
+        if deleted.is_empty() && waiting.is_empty() {
             return Decision::idle();
         }
-        let left = without_owners(object, |uid| gone.iter().chain(&waiting).any(|gone| gone == uid));
-        return Decision::one(replace(object, &left).into_iter().chain(events).collect(), "some owners are gone");
+        let left = without_owners(object, |uid| deleted.iter().chain(&waiting).any(|deleted| deleted == uid));
+        return Decision::one(replace(object, &left).into_iter().chain(events).collect(), "some owners were deleted");
     }
     let mut dependents = view.list_by_owner(object.uid).peekable();
     if waiting.is_empty() || dependents.peek().is_none() {
         let deletion = begin_deletion(object, "", now);
-        return Decision::one(deletion.into_iter().chain(events).collect(), "its owners are gone");
+        return Decision::one(deletion.into_iter().chain(events).collect(), "all owners were deleted");
     }
-    // Its own dependents go before it too. If one of them is already waiting for its dependents, the owners may stand in a circle:
-    // this one then no longer blocks its owner.
-    let circle = dependents.any(|dependent| dependent.facet.deleting.is_some() && has_finalizer(dependent, FOREGROUND));
+    // Delete this object in the foreground too. If one of its dependents is already in foreground deletion, the owner
+    // references may form a cycle. To break it, this object stops blocking its owners.
+    let cycle = dependents.any(|dependent| dependent.facet.deleting.is_some() && has_finalizer(dependent, FOREGROUND));
     let write = begin_deletion(object, FOREGROUND, now);
-    let write = if circle { write.and_then(|write| unblocked(object, &write)) } else { write };
-    Decision::one(write.into_iter().collect(), "its owner waits for it to go")
+    let write = if cycle { write.and_then(|write| unblocked(object, &write)) } else { write };
+    Decision::one(write.into_iter().collect(), "foreground deletion of the owner")
 }
 
-/// The event that says that the owner is not in the namespace of `value`, unless it has been written.
+/// Returns the Event `OwnerRefInvalidNamespace` for `value`, unless it already exists.
 fn invalid_namespace(view: &View, value: &Value, reference: &Value, now: Millis) -> Option<Write> {
     let part = |pointer: &str| text(reference, pointer);
     let namespace = text(value, "/metadata/namespace");
@@ -159,7 +158,7 @@ fn invalid_namespace(view: &View, value: &Value, reference: &Value, now: Millis)
     if view.get_key(&report.key(value)).is_some() { None } else { events::write(view, value, report, now) }
 }
 
-/// The same write, with owner references that block nobody.
+/// Returns the same write with `blockOwnerDeletion: false` on all owner references.
 fn unblocked(object: &Object, write: &Write) -> Option<Write> {
     let Change::Put(body) = &write.change else { return Some(write.clone()) };
     let mut value: Value = api::codec::json::value(&body.text)?;

@@ -1,5 +1,7 @@
-//! Every decision but where a pod goes: pure functions from a view to writes, a kind a file. No clock, no random, no I/O, no memory
-//! between decisions: what a decider must know stands in the view or is an argument.
+//! The Kubernetes controllers, one file each (upstream: kube-controller-manager).
+//!
+//! A controller is a pure function from a `Context` and a key to writes. It uses no clock, random numbers or I/O, and
+//! keeps no state between decisions. `framework/` has the shared code.
 mod bootstrap;
 mod certificate_cleaner;
 mod cluster_dns;

@@ -1,8 +1,8 @@
-//! The end of a namespace: its content deleted, pods first (KEP-5080), then the namespace itself; and what came too late into one that is
-//! gone. It never touches one that is not ending.
+//! The namespace controller: deletes the content of a terminating namespace, pods first (KEP-5080), and then the
+//! namespace. It also deletes objects whose namespace no longer exists.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
-use crate::limits::{LATE_MILLIS, SWEEP_DRAFTS};
+use crate::limits::{MISSING_NAMESPACE_MILLIS, SWEEP_COMMANDS};
 use api::decision::Decision;
 use api::injected_bugs::{Bug, injected};
 use api::kinds::conditions::{StatusCondition, put};
@@ -14,11 +14,12 @@ use api::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "namespaces";
 const FINALIZER: &str = "kubernetes";
-/// What can go wrong where what there is must be asked of many servers first: here it stands in the view. Clients wait for these.
+/// These conditions report failed API calls in Kubernetes. Reading a view cannot fail, but clients wait for them.
 const NEVER_FAIL: [(&str, &str, &str); 3] = [
     ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
     ("NamespaceDeletionGroupVersionParsingFailure", "ParsedGroupVersions", "All legacy kube types successfully parsed"),
@@ -37,7 +38,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     if name.is_empty() {
         return Vec::new();
     }
-    // What goes from, or comes into, a namespace that ends may be the last of it.
+    // These events can change the remaining content of a terminating namespace.
     let matters = &*key.resource == RESOURCE
         || matches!(event.act, EventType::Added | EventType::Deleted)
         || !event.object.facet.finalizers;
@@ -52,12 +53,12 @@ fn all(view: &View) -> Vec<Key> {
     let ending = view.list(RESOURCE, None).filter(|object| object.facet.deleting.is_some());
     let ending = ending.map(|object| object.key.clone());
     let named: BTreeSet<&str> = view.resources().flat_map(|resource| view.namespaces(resource)).collect();
-    let gone = named.into_iter().filter(|name| view.get(RESOURCE, "", name).is_none());
-    ending.chain(gone.map(|name| Key::new(RESOURCE, "", name))).collect()
+    let deleted = named.into_iter().filter(|name| view.get(RESOURCE, "", name).is_none());
+    ending.chain(deleted.map(|name| Key::new(RESOURCE, "", name))).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
-    let Some(object) = view.get_key(key) else { return late(view, &key.name, now) };
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+    let Some(object) = view.get_key(key) else { return delete_leftovers(view, &key.name, now) };
     if object.facet.deleting.is_none() {
         return Decision::idle();
     }
@@ -69,36 +70,36 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
         return finish(object);
     }
     let mut value = object.value();
-    report(view, &mut value, name, &left, now);
+    set_conditions(view, &mut value, name, &left, now);
     let mut decision = Decision::default();
     decision.push(replace(object, &value).into_iter().collect(), "");
-    // Pods first: what they use must outlive them.
+    // Delete pods first, because the objects that they use must outlive them.
     let pods = view.count("pods", Some(name)) > 0;
     let resources = left.iter().map(|(resource, _)| *resource).filter(|resource| !pods || *resource == "pods");
     let content = resources.flat_map(|resource| view.list(resource, Some(name)));
     let mut writes = content.filter_map(|object| begin_deletion(object, "", now));
-    for _ in 0..SWEEP_DRAFTS {
+    for _ in 0..SWEEP_COMMANDS {
         decision.push(batch(&mut writes), format!("content of {name}"));
     }
     decision
 }
 
-/// A create that was under way while its namespace ended may come after the end. Nobody would ever take it away.
-fn late(view: &View, name: &str, now: Millis) -> Decision {
+/// Deletes objects in a missing namespace. A create that raced with the namespace's deletion can leave one behind.
+fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
     let content = view.resources().flat_map(|resource| view.list(resource, Some(name)));
     let content = content.filter(|object| object.facet.deleting.is_none());
-    let due = |object: &Arc<Object>| Millis(object.created.0.saturating_add(LATE_MILLIS));
+    let due = |object: &Arc<Object>| Millis(object.created.0.saturating_add(MISSING_NAMESPACE_MILLIS));
     let (late, young): (Vec<_>, Vec<_>) = content.partition(|object| due(object) <= now);
     let mut decision = Decision::default();
     young.into_iter().for_each(|object| decision.wake(due(object)));
     let mut writes = late.into_iter().filter_map(|object| begin_deletion(object, "", now));
-    for _ in 0..SWEEP_DRAFTS {
-        decision.push(batch(&mut writes), format!("came into {name} when it was gone"));
+    for _ in 0..SWEEP_COMMANDS {
+        decision.push(batch(&mut writes), format!("the namespace {name} does not exist"));
     }
     decision
 }
 
-/// Nothing is left in it: the finalizer goes, and with the last finalizer the namespace.
+/// Removes the finalizer of an empty namespace, or the namespace itself if no other finalizer remains.
 fn finish(object: &Arc<Object>) -> Decision {
     let mut value = object.value();
     let left: Vec<Value> = list(&value, "/spec/finalizers").iter().filter(|name| *name != FINALIZER).cloned().collect();
@@ -113,8 +114,8 @@ fn finish(object: &Arc<Object>) -> Decision {
     Decision::one(replace(object, &value).into_iter().collect(), "empty")
 }
 
-/// Says what is left, and which finalizers hold it.
-fn report(view: &View, namespace: &mut Value, name: &str, left: &[(&str, usize)], now: Millis) {
+/// Sets the conditions that list the remaining resources and finalizers.
+fn set_conditions(view: &View, namespace: &mut Value, name: &str, left: &[(&str, usize)], now: Millis) {
     set(namespace, &["status", "phase"], "Terminating");
     for (kind, reason, message) in NEVER_FAIL {
         put(namespace, StatusCondition { kind, status: "False", reason, message }, now, false);

@@ -1,34 +1,34 @@
-//! Which addresses the pods of a node get: a /24 each, the lowest that is free from 10.244.0.0 to 10.255.255.255. One key for all nodes, so none
-//! is given twice.
+//! Allocates each node's pod CIDR: the lowest free /24 from 10.244.0.0 to 10.255.255.255 (upstream: `nodeipam`). All
+//! nodes share one key, so no CIDR is allocated twice.
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
 use api::decision::Decision;
 use api::injected_bugs::{Bug, injected};
 use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{list, set, text};
 use api::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "nodes";
-/// The second number of all ranges: room for 3,072 nodes.
+/// The second octet of the CIDRs. This is enough for 3,072 nodes.
 const SECOND: std::ops::RangeInclusive<u8> = 244..=255;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_ipam", keys, all, decide };
 
-fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
-    // A node keeps its range for life: only one that is new, or free again for one that waits, matters.
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
+    // A pod CIDR never changes. Only a new node needs one, and only a deleted node frees one.
     let matters = &*event.object.key.resource == RESOURCE && event.act != api::watch_event::EventType::Modified;
-    if matters { all(_view) } else { Vec::new() }
+    if matters { all(view) } else { Vec::new() }
 }
 
 fn all(_view: &View) -> Vec<Key> {
     vec![Key::new(RESOURCE, "", "")]
 }
 
-fn decide(view: &View, _key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Decision {
     let nodes: Vec<_> = view.list(RESOURCE, None).map(|object| (object, object.value())).collect();
     let taken: BTreeSet<&str> = nodes.iter().flat_map(|(_, node)| ranges(node)).collect();
     let mut free = SECOND

@@ -1,12 +1,14 @@
-//! The Lease of each node, where stock tools look for it. It says who holds it, and no times: a node's liveness is its session, which
-//! stays out of the log. A `renewTime` that stands still would tell every reader that the node is dead.
+//! Creates the Lease of each node, for tools that expect it.
+//!
+//! The Lease has a holder but no timestamps. Liveness comes from the node's session, which is not in the log, and a
+//! stale `renewTime` would make the node look dead.
 use crate::framework::controller::Controller;
 use crate::framework::writes::create;
 use api::decision::Decision;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::watch_event::{EventType, WatchEvent};
 use serde_json::json;
+use store::context::Context;
 use store::view::View;
 
 const NODES: &str = "nodes";
@@ -29,7 +31,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(NODES, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let namespace = view.get("namespaces", "", NAMESPACE).filter(|namespace| namespace.facet.deleting.is_none());
     let node = view.get_key(key).filter(|node| node.facet.deleting.is_none());
     let (Some(node), Some(_), None) = (node, namespace, view.get(LEASES, NAMESPACE, &key.name)) else {

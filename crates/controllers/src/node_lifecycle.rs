@@ -1,9 +1,11 @@
-//! What follows from a node's conditions: taints, pods no longer counted as ready, and eviction when a taint outlasts a pod's patience.
-//! It never decides whether a node is alive: that is observed elsewhere and stands in its conditions.
+//! Taints nodes by their conditions, marks the pods of unready nodes as not ready, and evicts pods whose tolerations
+//! expire (upstream: `nodelifecycle`, `tainteviction`).
+//!
+//! It does not detect node failures; `control` does that and writes the conditions.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::writes::{begin_deletion_as, replace};
-use crate::limits::{EVICTION_SECONDS, HELD_EVICTION_MILLIS};
+use crate::limits::{EVICTION_SECONDS, PAUSED_EVICTION_MILLIS};
 use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
 use api::injected_bugs::{Bug, injected};
@@ -15,12 +17,13 @@ use api::unstructured::{flag, list, number, set, text, unset};
 use api::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "nodes";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
-/// What a pod's Ready condition says while its node does not answer.
+/// The reason of a pod's `Ready` condition while its node is not ready.
 const NODE_NOT_READY: &str = "NodeNotReady";
 
 /// Conditions that keep new pods away, and their taints.
@@ -40,7 +43,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     match &*object.key.resource {
         RESOURCE if event.act != EventType::Deleted => vec![object.key.clone()],
         "pods" if event.act != EventType::Deleted => {
-            // Only a pod that is new on its node can meet a taint that the node's own key does not know of.
+            // Only a newly bound pod has not been checked against the node's taints yet.
             let name = node(object);
             let new = event.before.as_ref().is_none_or(|before| node(before) != name);
             let key = Key::new(RESOURCE, "", &name);
@@ -54,11 +57,11 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key) else { return Decision::idle() };
     let before = object.value();
     let mut node = before.clone();
-    put_taints(&mut node, now);
+    update_taints(&mut node, now);
     let mut decision = Decision::default();
     let mut writes: Vec<_> = replace(object, &node).into_iter().collect();
     let had = |key: &str| list(&before, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
@@ -78,12 +81,12 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
             continue;
         }
         let value = pod.value();
-        match leave_at(&value, &execute) {
+        match eviction_time(&value, &execute) {
             Some(due) if due <= now && may_evict(view, &execute) => evict(view, pod, &value, now, &mut decision),
             due => {
                 if let Some(due) = due {
                     decision.wake(due.max(Millis(now.0.saturating_add(if due <= now {
-                        HELD_EVICTION_MILLIS
+                        PAUSED_EVICTION_MILLIS
                     } else {
                         0
                     }))));
@@ -99,8 +102,8 @@ fn is(taint: &Value, key: &str, effect: &str) -> bool {
     text(taint, "/key") == key && text(taint, "/effect") == effect
 }
 
-/// Brings the taints that follow from conditions up to date; all others stay.
-fn put_taints(node: &mut Value, now: Millis) {
+/// Updates the taints that derive from conditions, and keeps all others.
+fn update_taints(node: &mut Value, now: Millis) {
     let lost = match find(node, "Ready").map(|condition| text(condition, "/status")) {
         Some("True") => None,
         Some("Unknown") => Some(UNREACHABLE),
@@ -127,7 +130,7 @@ fn put_taints(node: &mut Value, now: Millis) {
             taints.push(json!({"key": key, "effect": effect}));
         }
     }
-    // Patience is counted from when the taint came.
+    // `tolerationSeconds` counts from `timeAdded`.
     for taint in taints.iter_mut().filter(|taint| text(taint, "/effect") == "NoExecute") {
         if text(taint, "/timeAdded").is_empty() {
             taint["timeAdded"] = now.rfc3339().into();
@@ -140,20 +143,20 @@ fn put_taints(node: &mut Value, now: Millis) {
     }
 }
 
-/// When the pod must leave because of the `NoExecute` taints; `None` if it may stay.
-fn leave_at(pod: &Value, taints: &[&Value]) -> Option<Millis> {
+/// Returns when the `NoExecute` taints evict the pod, or `None` if it tolerates them without a time limit.
+fn eviction_time(pod: &Value, taints: &[&Value]) -> Option<Millis> {
     let leave = |taint: &&Value| {
         let since = Millis::parse(text(taint, "/timeAdded")).unwrap_or(Millis(0));
-        let bears = |toleration: &&Value| {
+        let tolerates = |toleration: &&Value| {
             let (key, exists) = (text(toleration, "/key"), text(toleration, "/operator") == "Exists");
             let keyed = key == text(taint, "/key") || (key.is_empty() && exists);
             keyed
                 && matches!(text(toleration, "/effect"), "" | "NoExecute")
                 && (exists || text(toleration, "/value") == text(taint, "/value"))
         };
-        let tolerations: Vec<&Value> = list(pod, "/spec/tolerations").iter().filter(bears).collect();
+        let tolerations: Vec<&Value> = list(pod, "/spec/tolerations").iter().filter(tolerates).collect();
         let seconds = if tolerations.is_empty() {
-            // A pod that says nothing of lost nodes has the patience that admission gives to all.
+            // Use the default that the admission plug-in `DefaultTolerationSeconds` adds.
             let lost = [NOT_READY, UNREACHABLE].contains(&text(taint, "/key"));
             Some(if lost { EVICTION_SECONDS } else { 0 })
         } else {
@@ -164,7 +167,7 @@ fn leave_at(pod: &Value, taints: &[&Value]) -> Option<Millis> {
     taints.iter().filter_map(leave).min()
 }
 
-/// Pods of lost nodes stay where they are while no node at all is ready: then it is us who are lost.
+/// Pauses evictions from unready nodes while no node is ready, because the fault is then probably in the control plane.
 fn may_evict(view: &View, taints: &[&Value]) -> bool {
     let lost = |taint: &&Value| [NOT_READY, UNREACHABLE].contains(&text(taint, "/key"));
     !taints.iter().all(lost) || view.list(RESOURCE, None).any(|node| is_true(&node.value(), "Ready"))
@@ -181,14 +184,21 @@ fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &
     let mut disrupted = value.clone();
     disrupt(&mut disrupted, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint", now);
     let writes = begin_deletion_as(pod, disrupted, now).into_iter().chain(events::write(view, value, report, now));
-    decision.push(writes.collect(), "its node's taint outlasted its patience");
+    decision.push(writes.collect(), "the pod does not tolerate the node's NoExecute taint any longer");
 }
 
-/// While the node does not answer its pods do not count as ready; when it does again, what it last said of their containers holds.
-fn mark_ready(view: &View, pod: &Arc<Object>, mut value: Value, answers: bool, now: Millis, decision: &mut Decision) {
+/// Marks a pod as not ready while its node is not ready. Afterwards restores `Ready` from `ContainersReady`.
+fn mark_ready(
+    view: &View,
+    pod: &Arc<Object>,
+    mut value: Value,
+    node_ready: bool,
+    now: Millis,
+    decision: &mut Decision,
+) {
     let mut event = None;
     let marked = find(&value, "Ready").is_some_and(|ready| text(ready, "/reason") == NODE_NOT_READY);
-    if !answers && is_true(&value, "Ready") {
+    if !node_ready && is_true(&value, "Ready") {
         let wanted = StatusCondition {
             kind: "Ready",
             status: "False",
@@ -199,11 +209,11 @@ fn mark_ready(view: &View, pod: &Arc<Object>, mut value: Value, answers: bool, n
         let message = "Node is not ready";
         let report = KubernetesEvent { component: "node-controller", warning: true, reason: NODE_NOT_READY, message };
         event = events::write(view, &value, report, now);
-    } else if answers && marked {
+    } else if node_ready && marked {
         let status = if is_true(&value, "ContainersReady") { "True" } else { "False" };
         put(&mut value, StatusCondition { kind: "Ready", status, reason: "", message: "" }, now, false);
     } else {
         return;
     }
-    decision.push(replace(pod, &value).into_iter().chain(event).collect(), "its node's readiness");
+    decision.push(replace(pod, &value).into_iter().chain(event).collect(), "the node's readiness changed");
 }

@@ -1,8 +1,11 @@
-//! Pods that nobody else will take away: on nodes that are gone, deleted before they had a node, and finished ones beyond a limit. One that
-//! is being deleted on a node that does not answer stays, for it may still run there, unless an operator has said that it does not.
+//! The pod garbage collector: deletes pods on missing nodes, terminating unbound pods, and finished pods beyond a limit
+//! (upstream: `podgc`).
+//!
+//! A terminating pod on an unreachable node may still be running. It is kept unless the node has the taint
+//! `out-of-service`.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
-use crate::limits::{FINISHED_PODS_KEPT, GONE_NODE_MILLIS, SWEEP_DRAFTS};
+use crate::limits::{FINISHED_PODS_KEPT, MISSING_NODE_MILLIS, SWEEP_COMMANDS};
 use api::decision::Decision;
 use api::kinds::conditions::{disrupt, is_true};
 use api::object::Object;
@@ -11,13 +14,14 @@ use api::revision::Millis;
 use api::unstructured::{list, set, text};
 use api::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "pods";
-/// By this taint an operator says that the machine is off: nothing of what was there runs any more.
+/// An operator sets this taint to confirm that the machine is shut down.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// Keys are pods, and one of no name for the limit.
+/// Keys are pods, and one key with an empty name for the limit on finished pods.
 pub(crate) const CONTROLLER: Controller = Controller { name: "pod_gc", keys, all, decide };
 
 fn limit_key() -> Key {
@@ -32,7 +36,7 @@ fn finished(pod: &Object) -> bool {
     matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"))
 }
 
-/// Whether no node will ever end this pod.
+/// Whether no agent will ever terminate this pod.
 fn stranded(view: &View, pod: &Object) -> bool {
     let (node, ending) = (node(pod), pod.facet.deleting.is_some());
     if node.is_empty() {
@@ -41,7 +45,7 @@ fn stranded(view: &View, pod: &Object) -> bool {
     view.get("nodes", "", node).is_none_or(|node| ending && out_of_service(node))
 }
 
-/// Whether the node does not answer and is said to be off.
+/// Whether the node is not ready and has the taint `out-of-service`.
 fn out_of_service(node: &Object) -> bool {
     let value = node.value();
     list(&value, "/spec/taints").iter().any(|taint| text(taint, "/key") == OUT_OF_SERVICE) && !is_true(&value, "Ready")
@@ -72,20 +76,20 @@ fn all(view: &View) -> Vec<Key> {
     stranded.chain([limit_key()]).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     if key.name.is_empty() {
-        return keep_limit(view, now);
+        return delete_oldest_finished(view, now);
     }
     let Some(pod) = view.get_key(key).filter(|pod| stranded(view, pod)) else { return Decision::idle() };
-    // A node may register after its first pods were named for it.
-    let due = Millis(pod.created.0.saturating_add(GONE_NODE_MILLIS));
+    // A node may register after the first pods were bound to it.
+    let due = Millis(pod.created.0.saturating_add(MISSING_NODE_MILLIS));
     if !node(pod).is_empty() && pod.facet.deleting.is_none() && due > now {
         return Decision { wake_at: Some(due), ..Decision::default() };
     }
     if !pod.facet.finalizers {
-        return Decision::one(vec![remove(pod)], "no node will end it");
+        return Decision::one(vec![remove(pod)], "no node will terminate the pod");
     }
-    // Whoever holds a finalizer must see that it ended.
+    // The owners of the finalizers need to see a terminal phase.
     let mut value = pod.value();
     if pod.facet.deleting.is_none() {
         set(&mut value, &["metadata", "deletionTimestamp"], now.rfc3339());
@@ -100,11 +104,11 @@ fn decide(view: &View, key: &Key, now: Millis) -> Decision {
     if text(&value, "/status/reason").is_empty() {
         set(&mut value, &["status", "reason"], "NodeLost");
     }
-    Decision::one(replace(pod, &value).into_iter().collect(), "no node will end it")
+    Decision::one(replace(pod, &value).into_iter().collect(), "no node will terminate the pod")
 }
 
-/// Of too many finished pods the oldest go.
-fn keep_limit(view: &View, now: Millis) -> Decision {
+/// Deletes the oldest finished pods beyond `FINISHED_PODS_KEPT`.
+fn delete_oldest_finished(view: &View, now: Millis) -> Decision {
     let mut decision = Decision::default();
     if view.count(RESOURCE, None) <= FINISHED_PODS_KEPT {
         return decision;
@@ -114,7 +118,7 @@ fn keep_limit(view: &View, now: Millis) -> Decision {
     let surplus = pods.len().saturating_sub(FINISHED_PODS_KEPT);
     pods.sort_by_key(|pod| pod.created);
     let mut writes = pods[..surplus].iter().filter_map(|pod| begin_deletion(pod, "", now));
-    for _ in 0..SWEEP_DRAFTS {
+    for _ in 0..SWEEP_COMMANDS {
         decision.push(batch(&mut writes), "too many finished pods");
     }
     decision

@@ -1,14 +1,14 @@
-//! ReplicaSet, and the older ReplicationController: as many pods as it says, made, adopted, released and deleted. It never touches pods
-//! that another controls.
+//! The ReplicaSet and ReplicationController controllers: create, adopt, release and delete pods to match
+//! `spec.replicas`.
 use crate::framework::controller::Controller;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
-use crate::framework::pods::{Pod, free_name, from_template};
-use crate::framework::quota::room;
-use crate::framework::writes::{begin_deletion, create, replace, weight};
+use crate::framework::pods::{Pod, from_template, generate_name};
+use crate::framework::quota::allowed_count;
+use crate::framework::writes::{begin_deletion, create, replace, size_bytes};
 use crate::framework::{events, failure_backoff, retry_rejected, selectors};
-use crate::limits::{BURST_PODS, DRAFT_BYTES, REPORTS_EACH};
+use crate::limits::{BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
 use api::command::Write;
 use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
@@ -23,19 +23,20 @@ use api::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
-/// In what the two kinds differ.
-struct Sets {
+/// The differences between the two kinds.
+struct SetKind {
     resource: &'static str,
     kind: &'static str,
     api_version: &'static str,
-    /// Who tells of it.
+    /// The source component of Events.
     component: &'static str,
     selector: fn(&Value) -> Option<LabelSelector>,
 }
 
-static REPLICA_SETS: Sets = Sets {
+static REPLICA_SETS: SetKind = SetKind {
     resource: "replicasets.apps",
     kind: "ReplicaSet",
     api_version: "apps/v1",
@@ -43,7 +44,7 @@ static REPLICA_SETS: Sets = Sets {
     selector: |set| selectors::read(at(set, "/spec/selector")),
 };
 
-static REPLICATION_CONTROLLERS: Sets = Sets {
+static REPLICATION_CONTROLLERS: SetKind = SetKind {
     resource: "replicationcontrollers",
     kind: "ReplicationController",
     api_version: "v1",
@@ -51,26 +52,26 @@ static REPLICATION_CONTROLLERS: Sets = Sets {
     selector: |set| selectors::of_labels(at(set, "/spec/selector")),
 };
 
-/// The condition of a set that could not make what it wants.
+/// The condition of a set whose pods were rejected.
 const FAILED: &str = "ReplicaFailure";
 
-/// Keys are ReplicaSets, and pods without a controller, for which one is sought.
+/// Keys are ReplicaSets, and orphaned pods that one may adopt.
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "replica_set",
     keys: |event, view| REPLICA_SETS.keys(event, view),
     all: |view| REPLICA_SETS.all(view),
-    decide: |view, key, now| REPLICA_SETS.decide(view, key, now),
+    decide: |context, key| REPLICA_SETS.decide(context, key),
 };
 
-/// The same of ReplicationControllers.
+/// Keys are ReplicationControllers, and orphaned pods that one may adopt.
 pub(crate) const REPLICATION_CONTROLLER: Controller = Controller {
     name: "replication_controller",
     keys: |event, view| REPLICATION_CONTROLLERS.keys(event, view),
     all: |view| REPLICATION_CONTROLLERS.all(view),
-    decide: |view, key, now| REPLICATION_CONTROLLERS.decide(view, key, now),
+    decide: |context, key| REPLICATION_CONTROLLERS.decide(context, key),
 };
 
-impl Sets {
+impl SetKind {
     fn keys(&self, event: &WatchEvent, view: &View) -> Vec<Key> {
         let object = &event.object;
         match &*object.key.resource {
@@ -80,12 +81,12 @@ impl Sets {
                 let sets = states.into_iter().flatten().filter_map(|pod| controller_key(pod, self.kind, self.resource));
                 let mut keys: Vec<Key> = sets.collect();
                 keys.dedup();
-                if event.act != api::watch_event::EventType::Deleted && self.sought(view, object) {
+                if event.act != api::watch_event::EventType::Deleted && self.may_be_adopted(view, object) {
                     keys.push(object.key.clone());
                 }
                 keys
             }
-            // There may be room now for what a quota refused, and a way for what admission did.
+            // Pods that a quota or admission rejected may be accepted now.
             api::quota::RESOURCE => {
                 let sets = view.list(self.resource, Some(&object.key.namespace));
                 sets.filter(|set| failed(set)).map(|set| set.key.clone()).collect()
@@ -98,28 +99,29 @@ impl Sets {
         }
     }
 
-    /// Whether a set is sought for the pod, and there is one that might take it.
-    fn sought(&self, view: &View, pod: &Object) -> bool {
+    /// Whether the pod is an orphan with labels, in a namespace that has a set.
+    fn may_be_adopted(&self, view: &View, pod: &Object) -> bool {
         let any = || view.list(self.resource, Some(&pod.key.namespace)).next().is_some();
         adoptable(pod) && !pod.facet.labels.is_empty() && any()
     }
 
     fn all(&self, view: &View) -> Vec<Key> {
-        let orphans = view.list("pods", None).filter(|pod| self.sought(view, pod));
+        let orphans = view.list("pods", None).filter(|pod| self.may_be_adopted(view, pod));
         view.list(self.resource, None).chain(orphans).map(|object| object.key.clone()).collect()
     }
 
-    fn decide(&'static self, view: &View, key: &Key, now: Millis) -> Decision {
+    fn decide(&'static self, Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         let Some(object) = view.get_key(key) else { return Decision::idle() };
         if &*key.resource == "pods" {
             return self.adopt_one(view, object);
         }
         let value = object.value();
         let Some(selector) = (self.selector)(&value) else { return Decision::idle() };
-        Turn { sets: self, view, object, value, selector, now, writes: Vec::new(), bytes: 0, refused: None }.decide()
+        ReplicaSetSync { sets: self, view, object, value, selector, now, writes: Vec::new(), bytes: 0, refused: None }
+            .decide()
     }
 
-    /// A pod that lost its controller, or never had one, goes to the oldest set that selects it.
+    /// Gives an orphaned pod to the oldest set that selects it.
     fn adopt_one(&self, view: &View, pod: &Arc<Object>) -> Decision {
         if !adoptable(pod) || Pod::read(pod).finished() {
             return Decision::idle();
@@ -134,20 +136,20 @@ impl Sets {
         Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name))
     }
 
-    /// What says of a pod that it is this set's.
+    /// Returns the owner reference for the set's pods.
     fn owner(&self, set: &Object) -> Value {
         controller_reference(self.api_version, self.kind, set)
     }
 }
 
-/// Whether the set could not make what it wants.
+/// Whether the set has the condition `ReplicaFailure`.
 fn failed(set: &Arc<Object>) -> bool {
     conditions::is_true(&set.value(), FAILED)
 }
 
 /// One decision about one set.
-struct Turn<'a> {
-    sets: &'static Sets,
+struct ReplicaSetSync<'a> {
+    sets: &'static SetKind,
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
@@ -156,21 +158,21 @@ struct Turn<'a> {
     writes: Vec<Write>,
     /// About how many bytes `writes` take.
     bytes: usize,
-    /// Why no more pods may be made.
+    /// The message with which admission or a quota rejected a pod.
     refused: Option<String>,
 }
 
-impl Turn<'_> {
+impl ReplicaSetSync<'_> {
     fn put(&mut self, write: Option<Write>) {
         if let Some(write) = write {
-            self.bytes += weight(&write);
+            self.bytes += size_bytes(&write);
             self.writes.push(write);
         }
     }
 
-    /// Whether more would make too much for one command. What is left is decided when this is done.
-    fn full(&self) -> bool {
-        self.bytes >= DRAFT_BYTES || self.writes.len() >= 2 * BURST_PODS
+    /// Whether the command has reached its size limit. The next decision does the rest.
+    fn is_full(&self) -> bool {
+        self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_PODS
     }
 
     fn decide(mut self) -> Decision {
@@ -182,16 +184,16 @@ impl Turn<'_> {
                 let uid = self.object.uid.to_string();
                 self.put(replace(pod, &without_owners(pod, |owner| owner == uid)));
             }
-            if self.full() {
-                return Decision::one(self.writes, "lets go of pods, of some first");
+            if self.is_full() {
+                return Decision::one(self.writes, "release a batch of pods");
             }
         }
         let deleting = self.object.facet.deleting.is_some();
         if !deleting && number(&self.value, "/status/observedGeneration").is_none() {
             self.adopt(&mut pods);
-            if self.full() {
-                // Its status would say that nothing is left to adopt.
-                return Decision::one(self.writes, "adopts pods, some first");
+            if self.is_full() {
+                // Write no status yet: `observedGeneration` would end the initial adoption.
+                return Decision::one(self.writes, "adopt a batch of pods");
             }
         }
         let counts = |pod: &Pod| pod.active() && !(injected(Bug::CountsBoundOnly) && pod.node.is_empty());
@@ -199,12 +201,12 @@ impl Turn<'_> {
         let last = failed
             .map(|pod| {
                 (
-                    failure_backoff::due(pod, failure_backoff::before(pod, self.now)),
-                    failure_backoff::before(pod, self.now),
+                    failure_backoff::due(pod, failure_backoff::earlier_failures(pod, self.now)),
+                    failure_backoff::earlier_failures(pod, self.now),
                 )
             })
             .max();
-        // All that fail at once count as one failure.
+        // Pods that fail together count as one failure.
         let failures = last.map_or(0, |(_, before)| before.saturating_add(1));
         let due = last.map(|(due, _)| due).filter(|due| *due > self.now);
         let mut active: Vec<Pod> = pods.into_iter().filter(counts).collect();
@@ -215,19 +217,19 @@ impl Turn<'_> {
             retry_at = due;
         } else if !deleting && active.len() < wanted {
             let count = (wanted - active.len()).min(BURST_PODS);
-            note = format!("create {} of {wanted}", self.make(count, failures));
+            note = format!("create {} of {wanted}", self.create_pods(count, failures));
         } else if !deleting && active.len() > wanted {
             let count = (active.len() - wanted).min(BURST_PODS);
-            let deleted = self.shed(&active, count);
+            let deleted = self.scale_down(&active, count);
             note = format!("delete {}, keep {wanted}", deleted.len());
-            // The status written with the deletion does not count them any more: a Deployment would rely on them.
+            // The status must not count the deleted pods, or a Deployment would treat them as available.
             active.retain(|pod| !deleted.contains(&*pod.object.key.name));
         }
-        let wake_at = self.report_status(&active).into_iter().chain(retry_at).min();
+        let wake_at = self.update_status(&active).into_iter().chain(retry_at).min();
         Decision { wake_at, ..Decision::one(self.writes, note) }
     }
 
-    /// A new set first takes what is already there; later orphans come one by one.
+    /// Adopts all matching orphans for a new set. Later orphans are adopted under their own keys.
     fn adopt(&mut self, pods: &mut Vec<Pod>) {
         for pod in orphans(self.view, "pods", &self.object.key.namespace, &self.selector) {
             let seen = Pod::read(pod);
@@ -235,58 +237,58 @@ impl Turn<'_> {
                 self.put(replace(pod, &with_owner(pod, self.sets.owner(self.object))));
                 pods.push(seen);
             }
-            if self.full() {
+            if self.is_full() {
                 return;
             }
         }
     }
 
-    /// Makes as many of `count` pods as fit into one command, after so many failures in a row; gives how many.
-    fn make(&mut self, count: usize, failures: u32) -> usize {
+    /// Creates up to `count` pods, annotated with the number of consecutive `failures`. Returns the number created.
+    fn create_pods(&mut self, count: usize, failures: u32) -> usize {
         let namespace = &*self.object.key.namespace;
         if self.view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_some()) {
             return 0;
         }
-        let stem = format!("{}-", self.object.key.name);
+        let prefix = format!("{}-", self.object.key.name);
         let mut template = at(&self.value, "/spec/template").clone();
-        failure_backoff::note(&mut template, failures);
+        failure_backoff::record(&mut template, failures);
         let mut names = Vec::with_capacity(count);
         let mut number = 0;
         let mut count = count;
         while names.len() < count {
-            let name = free_name(self.view, "pods", namespace, &stem, self.object.uid, &mut number);
+            let name = generate_name(self.view, "pods", namespace, &prefix, self.object.uid, &mut number);
             if names.contains(&name) {
                 continue;
             }
             let owner = self.sets.owner(self.object);
-            let pod = match from_template(self.view, &template, namespace, &name, &stem, &stem, owner) {
+            let pod = match from_template(self.view, &template, namespace, &name, &prefix, &prefix, owner) {
                 Ok(pod) => pod,
-                Err(why) => {
-                    self.refused = Some(why);
+                Err(error) => {
+                    self.refused = Some(error);
                     break;
                 }
             };
             if names.is_empty() {
-                // They are all alike.
-                let why;
-                (count, why) = room(self.view, "pods", &pod, count);
-                self.refused = why.map(|why| format!("pods {stem:?} is forbidden: {why}"));
+                // All pods use the same resources, so one quota check is enough.
+                let error;
+                (count, error) = allowed_count(self.view, "pods", &pod, count);
+                self.refused = error.map(|error| format!("pods {prefix:?} is forbidden: {error}"));
                 if count == 0 {
                     break;
                 }
             }
             self.put(create("pods", &pod));
             names.push(name);
-            if self.bytes >= DRAFT_BYTES {
+            if self.bytes >= COMMAND_BYTES {
                 break;
             }
         }
-        self.tell("SuccessfulCreate", "Created pod", &names);
+        self.record_pod_events("SuccessfulCreate", "Created pod", &names);
         names.len()
     }
 
-    /// The condition that says why pods are missing, told once; it goes when none could not be made.
-    fn say_refused(&mut self, value: &mut Value) {
+    /// Sets `ReplicaFailure` and records an Event once if a pod was rejected. Otherwise removes the condition.
+    fn set_replica_failure(&mut self, value: &mut Value) {
         let Some(message) = &self.refused else {
             let mut left = list(value, "/status/conditions").to_vec();
             left.retain(|condition| condition["type"] != FAILED);
@@ -311,24 +313,24 @@ impl Turn<'_> {
         }
     }
 
-    /// Deletes `count` pods, or as many as fit into one command; gives their names.
-    fn shed(&mut self, active: &[Pod], count: usize) -> BTreeSet<String> {
+    /// Deletes up to `count` pods, limited by the size of a command. Returns their names.
+    fn scale_down(&mut self, active: &[Pod], count: usize) -> BTreeSet<String> {
         let mut names = Vec::with_capacity(count);
-        for pod in first_to_go(active, self.now).into_iter().take(count) {
+        for pod in deletion_order(active, self.now).into_iter().take(count) {
             self.put(begin_deletion(&pod.object, "", self.now));
             names.push(pod.object.key.name.to_string());
-            if self.bytes >= DRAFT_BYTES {
+            if self.bytes >= COMMAND_BYTES {
                 break;
             }
         }
-        self.tell("SuccessfulDelete", "Deleted pod", &names);
+        self.record_pod_events("SuccessfulDelete", "Deleted pod", &names);
         names.into_iter().collect()
     }
 
-    fn tell(&mut self, reason: &str, what: &str, names: &[String]) {
+    fn record_pod_events(&mut self, reason: &str, what: &str, names: &[String]) {
         let messages = match names {
             [] => return,
-            few if few.len() <= REPORTS_EACH => few.iter().map(|name| format!("{what}: {name}")).collect(),
+            few if few.len() <= POD_EVENTS_MAX => few.iter().map(|name| format!("{what}: {name}")).collect(),
             many => vec![format!("{what}s: {} ({}, ...)", many.len(), many[0])],
         };
         for message in messages {
@@ -337,8 +339,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Writes what is observed of the pods in the view; returns when the next pod becomes available by time alone.
-    fn report_status(&mut self, active: &[Pod]) -> Option<Millis> {
+    /// Writes the status. Returns when the next pod will have been ready for `minReadySeconds`.
+    fn update_status(&mut self, active: &[Pod]) -> Option<Millis> {
         let wait = number(&self.value, "/spec/minReadySeconds").unwrap_or(0);
         let labels = at(&self.value, "/spec/template/metadata/labels");
         let template = selectors::of_labels(labels);
@@ -357,15 +359,15 @@ impl Turn<'_> {
         }
         let mut value = self.value.clone();
         set(&mut value, &["status"], status);
-        self.say_refused(&mut value);
+        self.set_replica_failure(&mut value);
         self.writes.extend(replace(self.object, &value));
         active.iter().filter_map(available_at).filter(|at| *at > self.now).min()
     }
 }
 
-/// The order in which pods go when there are too many: those that serve least, and those whose like stands on the same node, first
-/// (Kubernetes' `ActivePodsWithRanks`).
-fn first_to_go(active: &[Pod], now: Millis) -> Vec<&Pod> {
+/// Sorts pods for scaling down: unbound, pending and unready pods first, then by deletion cost and by the number of
+/// replicas on the same node (Kubernetes' `ActivePodsWithRanks`).
+fn deletion_order(active: &[Pod], now: Millis) -> Vec<&Pod> {
     let mut on_node: BTreeMap<&str, usize> = BTreeMap::new();
     for pod in active {
         *on_node.entry(&pod.node).or_insert(0) += 1;
@@ -376,11 +378,11 @@ fn first_to_go(active: &[Pod], now: Millis) -> Vec<&Pod> {
             "Unknown" => 1,
             _ => 2,
         };
-        let company = on_node.get(&*pod.node).copied().unwrap_or(0);
+        let colocated = on_node.get(&*pod.node).copied().unwrap_or(0);
         let ready_for = pod.ready.map_or(0, |since| now.0.saturating_sub(since.0) / 1_000);
         let age = now.0.saturating_sub(pod.object.created.0) / 1_000;
-        let standing = (!pod.node.is_empty(), phase, pod.ready.is_some(), pod.cost);
-        (standing, std::cmp::Reverse(company), ready_for, -pod.restarts, age, pod.object.key.clone())
+        let progress = (!pod.node.is_empty(), phase, pod.ready.is_some(), pod.cost);
+        (progress, std::cmp::Reverse(colocated), ready_for, -pod.restarts, age, pod.object.key.clone())
     };
     let mut order: Vec<&Pod> = active.iter().collect();
     order.sort_by_cached_key(|pod| rank(pod));

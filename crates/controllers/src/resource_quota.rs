@@ -1,12 +1,14 @@
-//! ResourceQuota: what is used, counted from what is there. Whoever makes something has charged it already; this gives back what has gone,
-//! and counts what a new or changed quota is about. Like every charge it is written under the quota's revision.
+//! The ResourceQuota controller: recomputes `status.used` from the existing objects.
+//!
+//! Creates are already charged in their own commands. This controller releases the usage of deleted objects and counts
+//! new or changed quotas. Like a charge, its write is conditional on the quota's revision.
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
 use api::decision::Decision;
 use api::object::key::Key;
 use api::quota::{Quota, RESOURCE, put};
-use api::revision::Millis;
 use api::watch_event::{EventType, WatchEvent};
+use store::context::Context;
 use store::view::View;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "resource_quota", keys, all, decide };
@@ -17,7 +19,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         let others = if event.act == EventType::Added { counting(view, key) } else { Vec::new() };
         return others.into_iter().chain([key.clone()]).collect();
     }
-    // What is counted by number alone changes nothing while it is there.
+    // Other resources are only counted, so an update cannot change their usage.
     let looks = matches!(&*key.resource, "pods" | "services" | "persistentvolumeclaims");
     if key.namespace.is_empty() || (event.act == EventType::Modified && !looks) {
         return Vec::new();
@@ -35,11 +37,11 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|quota| quota.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key) else { return Decision::idle() };
     let mut value = object.value();
     let list = |resource: &str| view.list(resource, Some(&key.namespace)).cloned().collect();
     let used = Quota::read(&value).counted(&list);
     put(&mut value, &used);
-    Decision::one(replace(object, &value).into_iter().collect(), "what is used")
+    Decision::one(replace(object, &value).into_iter().collect(), "recount the usage")
 }

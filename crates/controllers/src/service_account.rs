@@ -1,16 +1,19 @@
-//! What each namespace has: the ServiceAccount `default` and the ConfigMap `kube-root-ca.crt`. They are born with it; here they are made
-//! again where somebody took them away, and the certificate's text, from the ConfigMap `kube-system/cluster-ca`, is kept the same.
+//! Keeps the ServiceAccount `default` and the ConfigMap `kube-root-ca.crt` in each namespace (upstream:
+//! `serviceaccount`, `rootcacertpublisher`).
+//!
+//! Both are created with the namespace. This controller recreates them after a deletion, and copies the certificate
+//! from the ConfigMap `kube-system/cluster-ca`.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{create, replace};
 use api::decision::Decision;
 use api::kinds::core::service_account::{AUTHORITY, DEFAULT, ROOT_CA, default_account, root_ca};
 use api::object::Object;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{set, text};
 use api::watch_event::WatchEvent;
 use serde_json::json;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "namespaces";
@@ -32,7 +35,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let live = |object: &&Arc<Object>| object.facet.deleting.is_none();
     let Some(namespace) = view.get_key(key).filter(live).map(|object| &*object.key.name) else {
         return Decision::idle();

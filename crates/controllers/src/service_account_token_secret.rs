@@ -1,13 +1,13 @@
-//! Secrets that hold a token of a service account go with the account: one whose account is not there, or another now, proves nobody and is
-//! taken away. It never fills them: who keeps the key does.
+//! Deletes service account token Secrets whose ServiceAccount is missing or has another uid. The API server fills in
+//! the tokens, because it has the signing key.
 use crate::framework::controller::Controller;
 use crate::framework::writes::begin_deletion;
 use api::decision::Decision;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
 use api::object::Object;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::watch_event::{EventType, WatchEvent};
+use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "secrets";
@@ -34,14 +34,14 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).filter(|secret| holds_token(secret)).map(|secret| secret.key.clone()).collect()
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(secret) = view.get_key(key).filter(|secret| holds_token(secret)) else { return Decision::idle() };
     let value = secret.value();
-    let told = |name: &str| value["metadata"]["annotations"][name].as_str().unwrap_or_default();
-    let account = view.get("serviceaccounts", &key.namespace, told(ACCOUNT_NAME));
-    let uid = told(ACCOUNT_UID);
+    let annotation = |name: &str| value["metadata"]["annotations"][name].as_str().unwrap_or_default();
+    let account = view.get("serviceaccounts", &key.namespace, annotation(ACCOUNT_NAME));
+    let uid = annotation(ACCOUNT_UID);
     if account.is_some_and(|account| uid.is_empty() || account.uid.to_string() == uid) {
         return Decision::idle();
     }
-    Decision::one(begin_deletion(secret, "", now).into_iter().collect(), "its service account is gone")
+    Decision::one(begin_deletion(secret, "", now).into_iter().collect(), "the ServiceAccount does not exist")
 }

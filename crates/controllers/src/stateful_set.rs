@@ -1,5 +1,7 @@
-//! StatefulSet: pods with names that stay, made, updated and taken away in their order. A name is given again only when the pod that bore
-//! it is gone from the API altogether; it never takes a pod away at once that may still run, whatever its node says.
+//! The StatefulSet controller: creates, updates and deletes pods with stable names, in order.
+//!
+//! A name is reused only after the previous pod is removed from the API. The controller never force-deletes a pod that
+//! may still be running.
 mod claims;
 mod failed;
 mod identity;
@@ -11,9 +13,9 @@ use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
 use crate::framework::pods::Pod;
-use crate::framework::writes::{begin_deletion, create, remove, replace, weight};
+use crate::framework::writes::{begin_deletion, create, remove, replace, size_bytes};
 use crate::framework::{events, failure_backoff, retry_rejected, selectors};
-use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, DRAFT_BYTES};
+use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES};
 use api::command::Write;
 use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
@@ -24,16 +26,17 @@ use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{at, number, text};
 use api::watch_event::{EventType, WatchEvent};
-use claims::Claims;
-use identity::{KEEPER, KIND, RESOURCE};
+use claims::ClaimTemplates;
+use identity::{KIND, RESOURCE, REVISION_OWNER};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const COMPONENT: &str = "statefulset-controller";
 
-/// Keys are StatefulSets, and pods without a controller that bear a name of one.
+/// Keys are StatefulSets, and orphaned pods that are named after one.
 pub(crate) const CONTROLLER: Controller = Controller { name: "stateful_set", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
@@ -48,9 +51,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         _ => retry_rejected::keys(event, view, RESOURCE),
     };
     if &*object.key.resource == "pods"
-        && let Some(set) = namesake(view, object)
+        && let Some(set) = set_by_pod_name(view, object)
     {
-        // Whoever bore the name before, it is free now.
+        // The name is free now, even if the deleted pod did not belong to the set.
         if event.act == EventType::Deleted {
             keys.push(set);
         } else if adoptable(object) {
@@ -63,30 +66,30 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let orphans = view.list("pods", None).filter(|pod| adoptable(pod) && namesake(view, pod).is_some());
+    let orphans = view.list("pods", None).filter(|pod| adoptable(pod) && set_by_pod_name(view, pod).is_some());
     view.list(RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
 }
 
-/// The StatefulSet that the pod is named after, if it is there.
-fn namesake(view: &View, pod: &Object) -> Option<Key> {
+/// Returns the StatefulSet that the pod is named after, if it exists.
+fn set_by_pod_name(view: &View, pod: &Object) -> Option<Key> {
     let (set, _) = identity::parse(&pod.key.name)?;
     let key = Key::new(RESOURCE, &pod.key.namespace, set);
     view.get_key(&key).map(|_| key)
 }
 
-fn decide(view: &View, key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key) else { return Decision::idle() };
     if &*key.resource == "pods" {
         return adopt_one(view, object);
     }
     let value = object.value();
     let Some(selector) = selectors::read(at(&value, "/spec/selector")) else { return Decision::idle() };
-    Turn::new(view, object, value, selector, now).decide()
+    StatefulSetSync::new(view, object, value, selector, now).decide()
 }
 
-/// A pod that lost its controller, or never had one, goes to the StatefulSet whose name it bears, if that selects it.
+/// Gives an orphaned pod to the StatefulSet that it is named after, if the selector matches.
 fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
-    let set = namesake(view, pod).and_then(|key| view.get_key(&key)).filter(|set| set.facet.deleting.is_none());
+    let set = set_by_pod_name(view, pod).and_then(|key| view.get_key(&key)).filter(|set| set.facet.deleting.is_none());
     let Some(set) = set.filter(|_| adoptable(pod) && !Pod::read(pod).finished()) else { return Decision::idle() };
     let value = set.value();
     if !selectors::read(at(&value, "/spec/selector")).is_some_and(|selector| selector.matches(&pod.facet)) {
@@ -97,33 +100,33 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
 }
 
 /// One decision about one StatefulSet.
-struct Turn<'a> {
+struct StatefulSetSync<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
     selector: LabelSelector,
     now: Millis,
-    /// The first ordinal, and how many there shall be.
+    /// The first ordinal. The next field is `spec.replicas`.
     start: u64,
     wanted: u64,
-    /// One after the other, each ready before the next.
+    /// `podManagementPolicy: OrderedReady`.
     ordered: bool,
     /// Seconds that a pod must have been ready to count as available.
-    wait: i64,
-    claims: Claims,
+    min_ready_seconds: i64,
+    claims: ClaimTemplates,
     /// Its pods by ordinal.
     pods: BTreeMap<u64, Pod>,
     writes: Vec<Write>,
-    /// What is written already: one command writes a key once.
+    /// The keys of `writes`. A command may write each key only once.
     written: BTreeSet<Key>,
     /// About how many bytes `writes` take.
     bytes: usize,
     notes: Vec<String>,
-    /// When to try again what admission refused.
+    /// When to retry a rejected or failed pod.
     retry_at: Option<Millis>,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> StatefulSetSync<'a> {
     fn new(view: &'a View, object: &'a Arc<Object>, value: Value, selector: LabelSelector, now: Millis) -> Self {
         let count = |path: &str| number(&value, path).and_then(|count| u64::try_from(count).ok());
         Self {
@@ -132,8 +135,8 @@ impl<'a> Turn<'a> {
             start: count("/spec/ordinals/start").unwrap_or(0),
             wanted: count("/spec/replicas").unwrap_or(1),
             ordered: text(&value, "/spec/podManagementPolicy") != "Parallel",
-            wait: number(&value, "/spec/minReadySeconds").unwrap_or(0),
-            claims: Claims::read(&value),
+            min_ready_seconds: number(&value, "/spec/minReadySeconds").unwrap_or(0),
+            claims: ClaimTemplates::read(&value),
             value,
             selector,
             now,
@@ -146,41 +149,41 @@ impl<'a> Turn<'a> {
         }
     }
 
-    /// Adds a write, unless its object is written already: then it is decided again on what comes of that.
+    /// Adds a write and returns true, unless its key is already written. The next decision repeats a skipped write.
     fn put(&mut self, write: Option<Write>) -> bool {
         let Some(write) = write.filter(|write| !self.written.contains(&write.key)) else { return false };
-        self.bytes += weight(&write);
+        self.bytes += size_bytes(&write);
         self.written.insert(write.key.clone());
         self.writes.push(write);
         true
     }
 
-    /// Whether more would make too much for one command. What is left is decided when this is done.
-    fn full(&self) -> bool {
-        self.bytes >= DRAFT_BYTES || self.writes.len() >= 2 * BURST_PODS
+    /// Whether the command has reached its size limit. The next decision does the rest.
+    fn is_full(&self) -> bool {
+        self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_PODS
     }
 
     fn decide(mut self) -> Decision {
-        self.gather();
-        if self.full() {
-            return Decision::one(self.writes, "takes up and lets go of pods, of some first");
+        self.claim_pods();
+        if self.is_full() {
+            return Decision::one(self.writes, "adopt or release a batch of pods");
         }
-        let mut history = History::read(self.view, self.object, &self.selector, &KEEPER);
+        let mut history = History::read(self.view, self.object, &self.selector, &REVISION_OWNER);
         if self.object.facet.deleting.is_none() {
             history.choose(self.view, self.object, &mut self.value);
-            // Each step only when the one before has nothing left to wait for.
-            _ = self.fill(&history) && self.shed() && self.roll(&history);
+            // A step runs only if the previous step is not waiting for a pod.
+            _ = self.create_missing(&history) && self.scale_down() && self.roll(&history);
         }
         let live = self.pods.values().map(|pod| identity::revision(&pod.object).to_owned()).collect();
         let writes = history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
         writes.into_iter().for_each(|write| _ = self.put(Some(write)));
-        self.report_status(&history);
+        self.update_status(&history);
         let wake_at = self.next_available().into_iter().chain(self.retry_at).min();
         Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) }
     }
 
-    /// Lets go of pods that are no longer its own, and takes up what is there already when it is new.
-    fn gather(&mut self) {
+    /// Collects the set's pods and releases those that no longer match. A new set also adopts matching orphans.
+    fn claim_pods(&mut self) {
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, "pods", self.object) {
             match self.ordinal(pod).filter(|_| self.selector.matches(&pod.facet)) {
@@ -191,7 +194,7 @@ impl<'a> Turn<'a> {
                 }
                 None => {}
             }
-            if self.full() {
+            if self.is_full() {
                 return;
             }
         }
@@ -204,7 +207,7 @@ impl<'a> Turn<'a> {
                 self.put(replace(pod, &with_owner(pod, controller_reference("apps/v1", KIND, self.object))));
                 self.pods.insert(ordinal, seen);
             }
-            if self.full() {
+            if self.is_full() {
                 return;
             }
         }
@@ -216,10 +219,10 @@ impl<'a> Turn<'a> {
     }
 
     fn available(&self, pod: &Pod) -> bool {
-        pod.available_at(self.wait).is_some_and(|at| at <= self.now)
+        pod.available_at(self.min_ready_seconds).is_some_and(|at| at <= self.now)
     }
 
-    /// Whether nothing need be waited for: it runs, is ready for long enough, and stays.
+    /// Whether the pod is available, and neither finished nor terminating.
     fn healthy(&self, pod: &Pod) -> bool {
         pod.active() && self.available(pod)
     }
@@ -228,12 +231,12 @@ impl<'a> Turn<'a> {
         self.start..self.start.saturating_add(self.wanted)
     }
 
-    /// Sees to it that each wanted pod is there; true if the next step may be taken.
-    fn fill(&mut self, history: &History) -> bool {
+    /// Creates missing pods and replaces finished ones. Returns true if the next step may run.
+    fn create_missing(&mut self, history: &History) -> bool {
         for ordinal in self.wanted_ordinals() {
             let Some(pod) = self.pods.get(&ordinal).cloned() else {
-                self.make(ordinal, history);
-                if self.ordered || self.full() {
+                self.create_pod(ordinal, history);
+                if self.ordered || self.is_full() {
                     return false;
                 }
                 continue;
@@ -245,8 +248,8 @@ impl<'a> Turn<'a> {
                     }
                     continue;
                 }
-                let message = format!("pod {} has {}; it is made anew", pod.object.key.name, pod.phase);
-                self.tell(true, "RecreatingFailedPod", &message);
+                let message = format!("pod {} has {}; recreating it", pod.object.key.name, pod.phase);
+                self.record_event(true, "RecreatingFailedPod", &message);
                 self.delete(&pod);
                 if self.ordered {
                     return false;
@@ -258,43 +261,43 @@ impl<'a> Turn<'a> {
                     self.put(Some(remove(&pod.object)));
                 }
             } else {
-                self.keep(ordinal, &pod);
+                self.repair(ordinal, &pod);
             }
-            if (self.ordered && !self.healthy(&pod)) || self.full() {
+            if (self.ordered && !self.healthy(&pod)) || self.is_full() {
                 return false;
             }
         }
         true
     }
 
-    /// Whether a pod that has ended may be replaced now. One that failed again and again waits longer each time.
+    /// Whether a finished pod may be replaced now. Repeated failures increase the delay.
     fn may_replace(&mut self, ordinal: u64, pod: &Pod) -> bool {
         if pod.phase != "Failed" {
             return true;
         }
-        let before = failure_backoff::before(pod, self.now);
+        let before = failure_backoff::earlier_failures(pod, self.now);
         let due = failure_backoff::due(pod, before);
         if due > self.now {
             self.retry_at = Some(self.retry_at.map_or(due, |at| at.min(due)));
             return false;
         }
-        failed::note(&mut self.value, ordinal, before.saturating_add(1));
+        failed::record(&mut self.value, ordinal, before.saturating_add(1));
         true
     }
 
-    /// A pod that is there has its labels and its claims.
-    fn keep(&mut self, ordinal: u64, pod: &Pod) {
+    /// Repairs the labels and claims of an existing pod.
+    fn repair(&mut self, ordinal: u64, pod: &Pod) {
         for claim in self.claims.wanted(self.object, &self.value, ordinal) {
-            let there = self.view.get(claims::RESOURCE, &self.object.key.namespace, text(&claim, "/metadata/name"));
-            let write = match there {
-                None => match claims::make(self.view, claim) {
+            let existing = self.view.get(claims::RESOURCE, &self.object.key.namespace, text(&claim, "/metadata/name"));
+            let write = match existing {
+                None => match claims::admit_and_create(self.view, claim) {
                     Ok(write) => write,
-                    Err(why) => {
-                        self.refuse(&pod.object.key.name, &why);
+                    Err(error) => {
+                        self.retry_later(&pod.object.key.name, &error);
                         None
                     }
                 },
-                Some(there) => self.claims.owned(there, self.object, &pod.object, false),
+                Some(existing) => self.claims.update_owners(existing, self.object, &pod.object, false),
             };
             self.put(write);
         }
@@ -303,8 +306,8 @@ impl<'a> Turn<'a> {
         }
     }
 
-    /// Makes the pod of this ordinal and its claims, if its name is free.
-    fn make(&mut self, ordinal: u64, history: &History) {
+    /// Creates the pod of this ordinal and its claims, if the name is free.
+    fn create_pod(&mut self, ordinal: u64, history: &History) {
         let (view, namespace) = (self.view, &*self.object.key.namespace);
         if view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_some()) {
             return;
@@ -314,47 +317,47 @@ impl<'a> Turn<'a> {
         if let Some(other) = view.get("pods", namespace, &name) {
             let ours = adoptable(other) && self.selector.matches(&other.facet);
             if other.facet.deleting.is_none() && !ours {
-                self.fail(&name, "another pod has this name");
+                self.record_failure(&name, "another pod has this name");
             }
             return;
         }
         if name.len().max(revision.len()) > identity::LABEL_BYTES_MAX {
-            return self.fail(&name, "its name is too long for a label");
+            return self.record_failure(&name, "its name is too long for a label");
         }
         let template = history.template(revision);
         let mut pod = match identity::pod(view, self.object, &self.value, &template, ordinal, revision) {
             Ok(pod) => pod,
-            Err(why) => return self.refuse(&name, &why),
+            Err(error) => return self.retry_later(&name, &error),
         };
         self.claims.mount(&mut pod, self.object, ordinal);
         let mut missing = Vec::new();
         for claim in self.claims.wanted(self.object, &self.value, ordinal) {
             match view.get(claims::RESOURCE, namespace, text(&claim, "/metadata/name")) {
-                // What goes with the pod that was goes before this one comes.
-                Some(there) if claims::ends(there, &name) => return,
+                // Wait until the previous pod's claim is deleted.
+                Some(existing) if claims::is_stale(existing, &name) => return,
                 Some(_) => {}
                 None => missing.push(claim),
             }
         }
         for claim in missing {
-            let said = format!("created claim {} of pod {name}", text(&claim, "/metadata/name"));
-            let write = match claims::make(view, claim) {
+            let message = format!("created claim {} of pod {name}", text(&claim, "/metadata/name"));
+            let write = match claims::admit_and_create(view, claim) {
                 Ok(write) => write,
-                Err(why) => return self.refuse(&name, &why),
+                Err(error) => return self.retry_later(&name, &error),
             };
             if self.put(write) {
-                self.tell(false, "SuccessfulCreate", &said);
+                self.record_event(false, "SuccessfulCreate", &message);
             }
         }
-        failure_backoff::note(&mut pod, failed::count(&self.value, ordinal));
+        failure_backoff::record(&mut pod, failed::count(&self.value, ordinal));
         if self.put(create("pods", &pod)) {
-            failed::note(&mut self.value, ordinal, 0);
-            self.tell(false, "SuccessfulCreate", &format!("created pod {name}"));
+            failed::record(&mut self.value, ordinal, 0);
+            self.record_event(false, "SuccessfulCreate", &format!("created pod {name}"));
             self.notes.push(format!("create {name}"));
         }
     }
 
-    /// Which revision a pod that is made now is of: below the partition nothing is updated.
+    /// Returns the revision for a new pod. Ordinals below the partition keep the current revision.
     fn revision_for<'h>(&self, ordinal: u64, history: &'h History) -> &'h str {
         if ordinal < self.start.saturating_add(self.partition()) { history.current() } else { history.update() }
     }
@@ -369,35 +372,38 @@ impl<'a> Turn<'a> {
         text(&self.value, "/spec/updateStrategy/type") != "OnDelete"
     }
 
-    /// Takes pods away that are too many, from the top; true if there are none, or nothing is waited for.
-    fn shed(&mut self) -> bool {
+    /// Deletes surplus pods, highest ordinal first. Returns true if the next step may run.
+    fn scale_down(&mut self) -> bool {
         let wanted = self.wanted_ordinals();
         let condemned: Vec<(u64, Pod)> =
             self.pods.iter().rev().filter(|(at, _)| !wanted.contains(at)).map(|(at, pod)| (*at, pod.clone())).collect();
-        // One at a time, whoever sent the other away.
+        // Only one surplus pod may terminate at a time, even if a user deleted it.
         if self.ordered && condemned.iter().any(|(_, pod)| pod.object.facet.deleting.is_some()) {
             return false;
         }
-        // One that will never be ready does not hold up its own end.
-        let sick = condemned.iter().rev().find(|(_, pod)| !self.healthy(pod)).map(|(at, _)| *at);
+        // The lowest unhealthy pod may be deleted, or a pod that never becomes ready would block the scale-down.
+        let unhealthy = condemned.iter().rev().find(|(_, pod)| !self.healthy(pod)).map(|(at, _)| *at);
         for (ordinal, pod) in condemned {
-            if pod.object.facet.deleting.is_none() && (!self.ordered || self.healthy(&pod) || sick == Some(ordinal)) {
+            if pod.object.facet.deleting.is_none()
+                && (!self.ordered || self.healthy(&pod) || unhealthy == Some(ordinal))
+            {
                 for claim in self.claims.wanted(self.object, &self.value, ordinal) {
                     let name = text(&claim, "/metadata/name");
-                    let there = self.view.get(claims::RESOURCE, &self.object.key.namespace, name);
-                    let write = there.and_then(|there| self.claims.owned(there, self.object, &pod.object, true));
+                    let existing = self.view.get(claims::RESOURCE, &self.object.key.namespace, name);
+                    let write = existing
+                        .and_then(|existing| self.claims.update_owners(existing, self.object, &pod.object, true));
                     self.put(write);
                 }
                 self.delete(&pod);
             }
-            if self.ordered || self.full() {
+            if self.ordered || self.is_full() {
                 return false;
             }
         }
         true
     }
 
-    /// Takes the highest pod away that is of another revision, when all above it are well again.
+    /// Deletes the outdated pod with the highest ordinal, once all pods above it are healthy.
     fn roll(&mut self, history: &History) -> bool {
         if !self.rolls() {
             return true;
@@ -419,40 +425,39 @@ impl<'a> Turn<'a> {
     fn delete(&mut self, pod: &Pod) {
         let name = &pod.object.key.name;
         if self.put(begin_deletion(&pod.object, "", self.now)) {
-            self.tell(false, "SuccessfulDelete", &format!("deleted pod {name}"));
+            self.record_event(false, "SuccessfulDelete", &format!("deleted pod {name}"));
             self.notes.push(format!("delete {name}"));
         }
     }
 
-    /// Says why a pod cannot be made: once, for it is tried at every change.
-    fn fail(&mut self, name: &str, why: &str) {
-        let message = format!("pod {name} cannot be made: {why}");
+    /// Records a `FailedCreate` Event only once, because every change causes a retry.
+    fn record_failure(&mut self, name: &str, error: &str) {
+        let message = format!("pod {name} cannot be made: {error}");
         let report = KubernetesEvent { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
         if self.view.get_key(&report.key(&self.value)).is_none() {
-            self.tell(true, "FailedCreate", &message);
+            self.record_event(true, "FailedCreate", &message);
         }
     }
 
-    /// Tells once what admission refused, and has it tried again after a while.
-    fn refuse(&mut self, name: &str, why: &str) {
+    /// Records a rejection by admission and schedules a retry.
+    fn retry_later(&mut self, name: &str, error: &str) {
         self.retry_at = Some(Millis(self.now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
-        self.fail(name, why);
+        self.record_failure(name, error);
     }
 
-    fn tell(&mut self, warning: bool, reason: &str, message: &str) {
+    fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
         let report = KubernetesEvent { component: COMPONENT, warning, reason, message };
         let write = events::write(self.view, &self.value, report, self.now);
         self.put(write);
     }
 
-    /// Writes what is observed of the pods in the view.
-    fn report_status(&mut self, history: &History) {
+    fn update_status(&mut self, history: &History) {
         let available = self.pods.values().filter(|pod| pod.phase == "Running" && self.available(pod)).count();
         let of = |revision: &str| {
             let is = |pod: &&Pod| pod.object.facet.deleting.is_none() && identity::revision(&pod.object) == revision;
             self.pods.values().filter(is).count()
         };
-        let counts = status::Counts {
+        let counts = status::StatefulSetCounts {
             wanted: self.wanted,
             replicas: self.pods.len(),
             ready: self.pods.values().filter(|pod| pod.phase == "Running" && pod.ready.is_some()).count(),
@@ -465,8 +470,8 @@ impl<'a> Turn<'a> {
         self.put(replace(self.object, &value));
     }
 
-    /// When the next pod becomes available by time alone.
+    /// Returns when the next pod will have been ready for `minReadySeconds`.
     fn next_available(&self) -> Option<Millis> {
-        self.pods.values().filter_map(|pod| pod.available_at(self.wait)).filter(|at| *at > self.now).min()
+        self.pods.values().filter_map(|pod| pod.available_at(self.min_ready_seconds)).filter(|at| *at > self.now).min()
     }
 }

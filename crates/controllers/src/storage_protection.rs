@@ -1,21 +1,24 @@
-//! Claims and volumes that are deleted stay while somebody uses them: a claim while a pod that has a node names it, a volume while it is
-//! bound. Admission holds each by a finalizer (StorageObjectInUseProtection); here it is taken off.
+//! Removes the protection finalizer from deleted claims and volumes that are no longer in use (upstream:
+//! `pvcprotection`, `pvprotection`).
+//!
+//! A claim is in use while a bound pod refers to it, and a volume while it is bound. The admission plug-in
+//! `StorageObjectInUseProtection` adds the finalizers.
 use crate::framework::controller::Controller;
 use crate::framework::writes::drop_finalizer;
 use api::admission::storage_object_in_use_protection::{CLAIM, VOLUME};
 use api::decision::Decision;
 use api::object::Object;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{list, text};
 use api::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
+use store::context::Context;
 use store::view::View;
 
 const CLAIMS: &str = "persistentvolumeclaims";
 const VOLUMES: &str = "persistentvolumes";
 
-/// Keys are claims and volumes on their way out.
+/// Keys are claims and volumes that are being deleted.
 pub(crate) const CONTROLLER: Controller = Controller { name: "storage_protection", keys, all, decide };
 
 fn going(object: &Object) -> bool {
@@ -26,7 +29,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
         CLAIMS | VOLUMES if event.act != EventType::Deleted && going(object) => vec![object.key.clone()],
-        // Only when a pod is gone may its claims go.
+        // Only the removal of a pod frees its claims.
         "pods" if event.act == EventType::Deleted && view.count(CLAIMS, Some(&object.key.namespace)) > 0 => {
             let pod = object.value();
             let claims = claims(&pod).map(|claim| Key::new(CLAIMS, &object.key.namespace, claim));
@@ -49,12 +52,12 @@ fn claims(pod: &Value) -> impl Iterator<Item = &str> {
 
 fn used(view: &View, claim: &Key) -> bool {
     let pods = view.list("pods", Some(&claim.namespace));
-    // A pod without a node never starts with a claim that is going.
+    // An unbound pod is never scheduled with a claim that is being deleted.
     let mut placed = pods.filter(|pod| pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty()));
     placed.any(|pod| claims(&pod.value()).any(|name| name == &*claim.name))
 }
 
-fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key).filter(|object| going(object)) else { return Decision::idle() };
     let value = object.value();
     let (finalizer, used) = match &*key.resource {
@@ -64,5 +67,5 @@ fn decide(view: &View, key: &Key, _now: Millis) -> Decision {
     if used || !list(&value, "/metadata/finalizers").iter().any(|held| held == finalizer) {
         return Decision::idle();
     }
-    Decision::one(drop_finalizer(object, finalizer).into_iter().collect(), "nobody uses it any more")
+    Decision::one(drop_finalizer(object, finalizer).into_iter().collect(), "no longer in use")
 }

@@ -1,7 +1,7 @@
-//! Bootstrap tokens that have expired go, join tokens among them: they let nobody in any more (Kubernetes' controller `token-cleaner`).
+//! Deletes expired bootstrap tokens, including join tokens (upstream: `token-cleaner`).
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
-use crate::limits::SWEEP_DRAFTS;
+use crate::limits::SWEEP_COMMANDS;
 use api::decision::Decision;
 use api::object::Object;
 use api::object::key::Key;
@@ -9,11 +9,12 @@ use api::reserved_names::JOIN_TOKEN_PREFIX;
 use api::revision::Millis;
 use api::unstructured::text;
 use api::watch_event::{EventType, WatchEvent};
+use store::context::Context;
 use store::view::View;
 
 const NAMESPACE: &str = "kube-system";
 
-/// One key for all: there are few.
+/// One key covers all tokens, because there are few.
 pub(crate) const CONTROLLER: Controller = Controller { name: "token_cleaner", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
@@ -29,13 +30,13 @@ fn all(_view: &View) -> Vec<Key> {
     vec![Key::new("secrets", NAMESPACE, "")]
 }
 
-fn decide(view: &View, _key: &Key, now: Millis) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut decision = Decision::default();
     for object in view.list("secrets", Some(NAMESPACE)).filter(|object| is_token(object)) {
         let Some(end) = expires(object) else { continue };
         if end > now {
             decision.wake(end);
-        } else if decision.drafts.len() < SWEEP_DRAFTS {
+        } else if decision.drafts.len() < SWEEP_COMMANDS {
             decision.push(vec![remove(object)], "the token has expired");
         } else {
             decision.wake(now);
@@ -44,7 +45,7 @@ fn decide(view: &View, _key: &Key, now: Millis) -> Decision {
     decision
 }
 
-/// When the token expires; `None`: never, or it is none.
+/// Returns the expiry time, or `None` if the Secret has none, is no bootstrap token, or is being deleted.
 fn expires(object: &Object) -> Option<Millis> {
     let value = object.value();
     let data = api::format::base64::decode(text(&value, "/data/expiration"))?;

@@ -1,4 +1,4 @@
-//! Scenarios of service accounts: namespaces have one, pods run as one that is there, Secrets with tokens go with it.
+//! Tests of service accounts: pods need an existing account, and token Secrets are deleted with theirs.
 
 use crate::cluster::{Cluster, condition, replica_set};
 use serde_json::{Value, json};
@@ -19,9 +19,9 @@ fn pods_are_made_once_their_account_is_there() {
     assert!(cluster.active("default").is_empty());
     let set = cluster.get("replicasets.apps", "default", "web").expect("the set");
     assert_eq!(condition(&set, "ReplicaFailure"), ("True", "FailedCreate"));
-    let told = cluster.list("events", "default").into_iter().find(|event| event["reason"] == "FailedCreate");
+    let recorded = cluster.list("events", "default").into_iter().find(|event| event["reason"] == "FailedCreate");
     let want = "Error creating: pods \"web-\" is forbidden: error looking up service account default/robot: serviceaccount \"robot\" not found";
-    assert_eq!(told.expect("told")["message"], want);
+    assert_eq!(recorded.expect("told")["message"], want);
     cluster.create(ACCOUNTS, account("robot"));
     cluster.settle();
     let pods = cluster.active("default");
@@ -33,7 +33,7 @@ fn pods_are_made_once_their_account_is_there() {
 }
 
 #[test]
-fn a_secret_with_a_token_goes_with_its_account() {
+fn a_secret_with_a_token_is_deleted_with_its_account() {
     let mut cluster = Cluster::new(0);
     cluster.create(ACCOUNTS, account("robot"));
     let secret = |name: &str, account: &str, uid: &str, kind: &str| {

@@ -1,4 +1,4 @@
-//! What controllers make passes admission as what clients make does: it is completed, and what is refused is told and tried again.
+//! Tests that admission mutates and validates objects of controllers, and that rejections are reported and retried.
 
 use crate::cluster::Cluster;
 use serde_json::{Value, json};
@@ -36,9 +36,9 @@ fn pods_that_violate_a_policy_are_not_made_until_they_do_not() {
     assert!(cluster.active("default").is_empty());
     let want = "pods \"w-\" is forbidden: violates PodSecurity \"baseline:latest\": privileged (container \"c\" must not set securityContext.privileged=true)";
     assert_eq!(failure(&cluster, "w").as_deref(), Some(want));
-    let told =
+    let recorded =
         |event: &Value| event["reason"] == "FailedCreate" && event["message"] == format!("Error creating: {want}");
-    assert_eq!(cluster.list("events", "default").iter().filter(|event| told(event)).count(), 1);
+    assert_eq!(cluster.list("events", "default").iter().filter(|event| recorded(event)).count(), 1);
     enforce(&mut cluster, "privileged");
     assert_eq!(cluster.active("default").len(), 2);
     assert_eq!(failure(&cluster, "w"), None);
@@ -85,10 +85,10 @@ fn a_job_and_a_stateful_set_tell_what_is_refused() {
     assert!(cluster.active("default").is_empty());
     let events = cluster.list("events", "default");
     for about in ["s", "j"] {
-        let told = |event: &&Value| event["involvedObject"]["name"] == about && event["reason"] == "FailedCreate";
-        let told: Vec<&Value> = events.iter().filter(told).collect();
-        assert_eq!(told.len(), 1, "{events:?}");
-        let message = told[0]["message"].as_str().unwrap_or_default();
+        let recorded = |event: &&Value| event["involvedObject"]["name"] == about && event["reason"] == "FailedCreate";
+        let recorded: Vec<&Value> = events.iter().filter(recorded).collect();
+        assert_eq!(recorded.len(), 1, "{events:?}");
+        let message = recorded[0]["message"].as_str().unwrap_or_default();
         assert!(
             message.contains("violates PodSecurity \"restricted:latest\": allowPrivilegeEscalation != false"),
             "{message}"
@@ -100,7 +100,7 @@ fn a_job_and_a_stateful_set_tell_what_is_refused() {
 }
 
 #[test]
-fn a_claim_in_use_stays_until_its_pod_is_gone() {
+fn a_claim_in_use_stays_until_its_pod_is_deleted() {
     let mut cluster = Cluster::new(1);
     let claim = |name: &str| {
         json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name, "namespace": "default",

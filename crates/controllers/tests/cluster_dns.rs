@@ -1,4 +1,4 @@
-//! Scenarios of the cluster's name server: its Service is there, and its endpoints are the nodes unless somebody runs another.
+//! Tests of the Service `kube-dns` and its endpoints.
 
 use crate::cluster::{Cluster, node};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Scenarios of aggregated ClusterRoles: their rules follow those that they select, through others that aggregate too.
+//! Tests of ClusterRole aggregation, including nested aggregation.
 
 use crate::cluster::Cluster;
 use api::rbac::CLUSTER_ROLES;

@@ -4,11 +4,11 @@ use crate::cluster::daemons::*;
 use crate::cluster::{Cluster, daemon_set};
 use serde_json::{Value, json};
 
-/// What is there after each turn of the deciders, with a turn of the kubelet between, until nothing changes any more.
+/// Alternates the controllers and the kubelet until convergence. Returns the pods after each run of the controllers.
 fn turns(cluster: &mut Cluster) -> Vec<String> {
     let mut turns = Vec::new();
     loop {
-        cluster.settle_deciders();
+        cluster.run_controllers();
         let now = pods(cluster);
         if turns.last() != Some(&now) {
             turns.push(now);
@@ -27,7 +27,7 @@ fn uids(cluster: &Cluster) -> Vec<String> {
 
 #[test]
 fn who_updates_on_deletion_is_updated_only_then() {
-    let mut cluster = made(2, |set| set["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
+    let mut cluster = converged(2, |set| set["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
     let first = revisions(&cluster);
     assert_eq!((first.len(), first[0].0, hashes(&cluster)), (1, 1, vec![first[0].1.clone()]));
     set_image(&mut cluster, "two");
@@ -45,7 +45,7 @@ fn who_updates_on_deletion_is_updated_only_then() {
 
 #[test]
 fn a_rolling_update_takes_one_node_after_another() {
-    let mut cluster = made(3, |_| {});
+    let mut cluster = converged(3, |_| {});
     set_image(&mut cluster, "two");
     let turns = turns(&mut cluster);
     for turn in &turns {
@@ -65,26 +65,26 @@ fn a_rolling_update_takes_one_node_after_another() {
 fn more_may_be_missing_and_those_that_are_go_first() {
     for (unavailable, want) in [(json!(2), 2), (json!("50%"), 2), (json!("100%"), 4)] {
         let mut cluster =
-            made(4, |set| set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] = unavailable.clone());
+            converged(4, |set| set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] = unavailable.clone());
         set_image(&mut cluster, "two");
-        cluster.settle_deciders();
+        cluster.run_controllers();
         assert_eq!(pods(&cluster).matches("(n").count(), want, "{unavailable}");
         cluster.settle();
         assert_eq!(pods(&cluster), "n1:two n2:two n3:two n4:two");
     }
-    let mut cluster = made(3, |_| {});
+    let mut cluster = converged(3, |_| {});
     let sick = name(&on(&cluster, "n3"));
     cluster.update("pods", "default", &sick, |pod| pod["status"]["conditions"][0]["status"] = "False".into());
     cluster.settle();
     assert_eq!(counts(&cluster), [3, 3, 2, 3, 2, 0]);
     set_image(&mut cluster, "two");
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert_eq!(pods(&cluster), "(n3:one) n1:one n2:one");
 }
 
 #[test]
 fn a_rollback_restarts_none_that_has_the_template() {
-    let mut cluster = made(3, |_| {});
+    let mut cluster = converged(3, |_| {});
     let before = uids(&cluster);
     cluster.pods_become_ready = false;
     set_image(&mut cluster, "foo:non-existent");
@@ -104,7 +104,7 @@ fn a_rollback_restarts_none_that_has_the_template() {
 #[test]
 fn a_surge_makes_the_new_one_before_the_old_one_goes() {
     let surge = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
-    let mut cluster = made(2, |set| set["spec"]["updateStrategy"] = surge);
+    let mut cluster = converged(2, |set| set["spec"]["updateStrategy"] = surge);
     set_image(&mut cluster, "two");
     let turns = turns(&mut cluster);
     assert_eq!(turns[0], "?:two n1:one n2:one");
@@ -114,7 +114,7 @@ fn a_surge_makes_the_new_one_before_the_old_one_goes() {
         assert!(a + c >= 1 && b + d >= 1 && turn.matches('?').count() <= 1, "{turns:?}");
     }
     assert_eq!((pods(&cluster), rolled_out(&cluster)), ("n1:two n2:two".into(), true));
-    // Where the new one does not become ready the old one stays; one that is not ready either gives way.
+    // The old pod remains while the new one is not ready, unless the old pod is not ready either.
     cluster.pods_become_ready = false;
     set_image(&mut cluster, "three");
     cluster.settle();
@@ -130,7 +130,7 @@ fn a_surge_makes_the_new_one_before_the_old_one_goes() {
 fn with_a_surge_a_node_that_takes_no_more_keeps_its_pod_until_another_is_available() {
     let surge = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
     for (ready, want) in [("True", "n2:two"), ("False", "n1:one n2:two")] {
-        let mut cluster = made(2, |set| set["spec"]["updateStrategy"] = surge.clone());
+        let mut cluster = converged(2, |set| set["spec"]["updateStrategy"] = surge.clone());
         let other = name(&on(&cluster, "n2"));
         cluster.update("pods", "default", &other, |pod| pod["status"]["conditions"][0]["status"] = ready.into());
         cluster.update("nodes", "", "n1", |node| {
@@ -146,7 +146,7 @@ fn with_a_surge_a_node_that_takes_no_more_keeps_its_pod_until_another_is_availab
 
 #[test]
 fn an_update_waits_until_pods_were_ready_for_long_enough() {
-    let mut cluster = made(2, |set| set["spec"]["minReadySeconds"] = 10.into());
+    let mut cluster = converged(2, |set| set["spec"]["minReadySeconds"] = 10.into());
     cluster.advance(11);
     set_image(&mut cluster, "two");
     cluster.settle();
@@ -159,7 +159,7 @@ fn an_update_waits_until_pods_were_ready_for_long_enough() {
 
 #[test]
 fn orphans_are_taken_up_with_their_revision_and_not_restarted() {
-    let mut cluster = made(2, |_| {});
+    let mut cluster = converged(2, |_| {});
     let (before, hash) = (uids(&cluster), hashes(&cluster));
     cluster.delete(SETS, "default", "d", "orphan");
     cluster.settle();
@@ -170,7 +170,7 @@ fn orphans_are_taken_up_with_their_revision_and_not_restarted() {
     cluster.settle();
     assert_eq!((uids(&cluster), hashes(&cluster)), (before, hash));
     assert_eq!((revisions(&cluster).len(), rolled_out(&cluster)), (1, true));
-    // A set of another template takes them up, too, and replaces them.
+    // A set with another template also adopts the pods, and replaces them.
     cluster.delete(SETS, "default", "d", "orphan");
     cluster.settle();
     let mut other = daemon_set("d");
@@ -182,7 +182,7 @@ fn orphans_are_taken_up_with_their_revision_and_not_restarted() {
 
 #[test]
 fn a_client_may_make_patch_and_delete_revisions() {
-    let mut cluster = made(2, |_| {});
+    let mut cluster = converged(2, |_| {});
     let before = uids(&cluster);
     let first = cluster.list(REVISIONS, "default").remove(0);
     assert_eq!((&first["revision"], &first["metadata"]["labels"]["app"]), (&json!(1), &json!("d")));
@@ -213,7 +213,7 @@ fn a_client_may_make_patch_and_delete_revisions() {
 
 #[test]
 fn old_revisions_are_kept_up_to_the_limit_and_while_pods_have_them() {
-    let mut cluster = made(1, |set| set["spec"]["revisionHistoryLimit"] = 2.into());
+    let mut cluster = converged(1, |set| set["spec"]["revisionHistoryLimit"] = 2.into());
     for version in 0..5 {
         set_image(&mut cluster, &format!("v{version}"));
         cluster.settle();
@@ -231,7 +231,7 @@ fn old_revisions_are_kept_up_to_the_limit_and_while_pods_have_them() {
 
 #[test]
 fn a_revision_whose_name_is_taken_has_another() {
-    let mut cluster = made(1, |_| {});
+    let mut cluster = converged(1, |_| {});
     let taken = name(&cluster.list(REVISIONS, "default")[0]);
     cluster.delete(SETS, "default", "d", "");
     cluster.settle();
@@ -246,6 +246,6 @@ fn a_revision_whose_name_is_taken_has_another() {
 #[test]
 fn pods_say_the_generation_of_the_template_that_the_api_counts() {
     let annotation = json!({"deprecated.daemonset.template.generation": "999"});
-    let cluster = made(1, |set| set["metadata"]["annotations"] = annotation.clone());
+    let cluster = converged(1, |set| set["metadata"]["annotations"] = annotation.clone());
     assert_eq!(on(&cluster, "n1")["metadata"]["labels"]["pod-template-generation"], "999");
 }

@@ -1,13 +1,14 @@
-//! Scenarios of DaemonSets: on which nodes there is a pod, which pods come and go, and what the set says of it.
+//! Tests of DaemonSets: eligible nodes, pod creation and deletion, and status.
 
 use crate::cluster;
 use crate::cluster::daemons::*;
 use crate::cluster::{Cluster, daemon_set, node, pod, replica_set};
 use serde_json::{Value, json};
+use store::context::Context;
 
 #[test]
-fn each_node_has_one_pod_which_is_made_anew_when_it_is_deleted() {
-    let mut cluster = made(3, |_| {});
+fn each_node_has_one_pod_which_is_recreated_when_it_is_deleted() {
+    let mut cluster = converged(3, |_| {});
     assert_eq!(pods(&cluster), "n1:one n2:one n3:one");
     assert_eq!(counts(&cluster), [3, 3, 3, 3, 3, 0]);
     let status = set(&cluster)["status"].clone();
@@ -25,7 +26,7 @@ fn each_node_has_one_pod_which_is_made_anew_when_it_is_deleted() {
     assert_eq!(required, &json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}]));
     let unready = json!({"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"});
     assert!(first["spec"]["tolerations"].as_array().is_some_and(|all| all.len() == 6 && all.contains(&unready)));
-    let created = told(&cluster, "SuccessfulCreate");
+    let created = event_messages(&cluster, "SuccessfulCreate");
     assert!(created.contains(&format!("Created pod: {}", name(&first))), "{created:?}");
     cluster.delete("pods", "default", &name(&first), "");
     cluster.settle();
@@ -43,14 +44,14 @@ fn pods_follow_the_labels_of_nodes() {
     let affinity =
         json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}});
     for (member, value) in [("nodeSelector", blue), ("affinity", affinity)] {
-        let mut cluster = made(2, |set| set["spec"]["template"]["spec"][member] = value);
+        let mut cluster = converged(2, |set| set["spec"]["template"]["spec"][member] = value);
         assert_eq!((pods(&cluster), counts(&cluster)), (String::new(), [0; 6]));
         label(&mut cluster, "n2", "color", Some("blue"));
         assert_eq!((pods(&cluster), counts(&cluster)), ("n2:one".into(), [1, 1, 1, 1, 1, 0]));
         label(&mut cluster, "n2", "color", Some("green"));
         assert_eq!((pods(&cluster), counts(&cluster)), (String::new(), [0; 6]));
     }
-    let mut cluster = made(2, |set| set["spec"]["template"]["spec"]["nodeSelector"] = json!({"color": "blue"}));
+    let mut cluster = converged(2, |set| set["spec"]["template"]["spec"]["nodeSelector"] = json!({"color": "blue"}));
     label(&mut cluster, "n1", "color", Some("green"));
     assert_eq!(pods(&cluster), "");
     change(&mut cluster, |set| set["spec"]["template"]["spec"]["nodeSelector"]["color"] = "green".into());
@@ -60,11 +61,11 @@ fn pods_follow_the_labels_of_nodes() {
 
 #[test]
 fn nodes_come_and_go() {
-    let mut cluster = made(1, |_| {});
+    let mut cluster = converged(1, |_| {});
     cluster.create("nodes", node("n2"));
     cluster.settle();
     assert_eq!(pods(&cluster), "n1:one n2:one");
-    // A pod that waits for a node that is gone is nobody else's to take away.
+    // The DaemonSet controller must delete a pod that waits for a deleted node.
     cluster.lost.insert("n3".into());
     cluster.create("nodes", node("n3"));
     cluster.settle();
@@ -73,7 +74,7 @@ fn nodes_come_and_go() {
     cluster.delete("nodes", "", "n3", "");
     cluster.settle();
     assert_eq!((pods(&cluster), counts(&cluster)), ("n1:one n2:one".into(), [2, 2, 2, 2, 2, 0]));
-    let named = made(2, |set| set["spec"]["template"]["spec"]["nodeName"] = "n2".into());
+    let named = converged(2, |set| set["spec"]["template"]["spec"]["nodeName"] = "n2".into());
     assert_eq!(pods(&named), "n2:one");
 }
 
@@ -84,12 +85,12 @@ fn taint(cluster: &mut Cluster, key: &str, effect: &str) {
 
 #[test]
 fn taints_keep_new_pods_away_and_send_old_ones() {
-    let mut cluster = made(2, |_| {});
+    let mut cluster = converged(2, |_| {});
     taint(&mut cluster, "k", "NoSchedule");
     assert_eq!(pods(&cluster), "n1:one n2:one", "one that is there stays");
     assert_eq!(counts(&cluster), [1, 1, 1, 1, 1, 1]);
-    let gone = name(&on(&cluster, "n1"));
-    cluster.delete("pods", "default", &gone, "");
+    let deleted = name(&on(&cluster, "n1"));
+    cluster.delete("pods", "default", &deleted, "");
     cluster.settle();
     assert_eq!(pods(&cluster), "n2:one");
     for trouble in [json!({"unschedulable": true}), json!({"taints": [{"key": "k", "effect": "PreferNoSchedule"}]})] {
@@ -134,8 +135,8 @@ fn troubles_of_nodes_keep_no_daemon_away() {
 }
 
 #[test]
-fn a_failed_pod_is_made_anew_at_once_and_then_ever_later() {
-    let mut cluster = made(2, |_| {});
+fn a_failed_pod_is_recreated_at_once_and_then_ever_later() {
+    let mut cluster = converged(2, |_| {});
     let mut waited = Vec::new();
     for _ in 0..4 {
         let failed = name(&on(&cluster, "n1"));
@@ -150,9 +151,9 @@ fn a_failed_pod_is_made_anew_at_once_and_then_ever_later() {
         assert_eq!(pods(&cluster), "n1:one n2:one");
     }
     assert_eq!(waited, [0, 1, 2, 4]);
-    let told = told(&cluster, "FailedDaemonPod");
-    assert!(told.len() == 4 && told[0].ends_with(" on node n1, will try to kill it"), "{told:?}");
-    // One that held for long begins anew, and so does one of another template.
+    let recorded = event_messages(&cluster, "FailedDaemonPod");
+    assert!(recorded.len() == 4 && recorded[0].ends_with(" on node n1, will try to kill it"), "{recorded:?}");
+    // A long-lived pod resets the backoff, and so does a new template.
     cluster.advance(1_900);
     let failed = name(&on(&cluster, "n1"));
     fail(&mut cluster, &failed);
@@ -188,7 +189,7 @@ fn what_is_there_is_taken_up_and_of_two_the_older_stays() {
     let other = cluster.get("pods", "default", "other").expect("it stays");
     assert!(other["metadata"]["ownerReferences"].is_null());
     assert_eq!(counts(&cluster), [2, 2, 2, 1, 2, 0], "the adopted one is of no template");
-    // One that loses its label is let go, and taken up again when it comes back: then there are two.
+    // A pod that loses its label is released. With the label restored it is adopted, and the node has two pods.
     let relabel = |cluster: &mut Cluster, to: &str| {
         cluster.update("pods", "default", "old", |pod| pod["metadata"]["labels"]["app"] = to.into());
         cluster.settle();
@@ -217,7 +218,7 @@ fn a_set_takes_no_pod_that_another_controls() {
 
 #[test]
 fn availability_comes_with_time_and_conditions_stay_as_others_wrote_them() {
-    let mut cluster = made(1, |set| set["spec"]["minReadySeconds"] = 30.into());
+    let mut cluster = converged(1, |set| set["spec"]["minReadySeconds"] = 30.into());
     assert_eq!(counts(&cluster), [1, 1, 1, 1, 0, 0]);
     assert_eq!(set(&cluster)["status"]["numberUnavailable"], 1);
     let conditions = json!([{"type": "StatusUpdate", "status": "True", "reason": "E2E"}]);
@@ -229,7 +230,7 @@ fn availability_comes_with_time_and_conditions_stay_as_others_wrote_them() {
 }
 
 #[test]
-fn a_quota_that_has_no_room_is_told_once_and_heard_of_when_it_has() {
+fn an_exceeded_quota_is_reported_once_and_retried_when_raised() {
     let mut cluster = Cluster::new(3);
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q", "namespace": "default"},
         "spec": {"hard": {"pods": "2"}}});
@@ -241,7 +242,7 @@ fn a_quota_that_has_no_room_is_told_once_and_heard_of_when_it_has() {
     cluster.advance(60);
     let want =
         "Error creating: pods \"d-\" is forbidden: exceeded quota: q, requested: pods=1, used: pods=2, limited: pods=2";
-    assert_eq!(told(&cluster, "FailedCreate"), [want]);
+    assert_eq!(event_messages(&cluster, "FailedCreate"), [want]);
     cluster.update("resourcequotas", "default", "q", |quota| quota["spec"]["hard"]["pods"] = "3".into());
     cluster.settle();
     assert_eq!(pods(&cluster), "n1:one n2:one n3:one");
@@ -253,7 +254,7 @@ fn one_decision_makes_250_pods_and_the_next_goes_on() {
     let view = cluster.view();
     let controller = cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
     let key = api::object::key::Key::new(SETS, "default", "d");
-    let decision = controller.decision(&view, &key, cluster.now);
+    let decision = controller.decision(Context { view: &view, now: cluster.now }, &key);
     let made = decision.drafts.iter().flat_map(|draft| &draft.writes).filter(|write| &*write.key.resource == "pods");
     assert_eq!(made.count(), 250);
     cluster.settle();
@@ -262,7 +263,7 @@ fn one_decision_makes_250_pods_and_the_next_goes_on() {
 
 #[test]
 fn heartbeats_of_nodes_wake_nobody() {
-    let mut cluster = made(1, |_| {});
+    let mut cluster = converged(1, |_| {});
     let controller = cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
     let mut woken = |change: &dyn Fn(&mut Value)| {
         let before = cluster.view().get("nodes", "", "n1").cloned();
@@ -283,7 +284,7 @@ fn heartbeats_of_nodes_wake_nobody() {
 
 #[test]
 fn nothing_is_made_in_a_namespace_that_ends() {
-    let mut cluster = made(2, |_| {});
+    let mut cluster = converged(2, |_| {});
     cluster.delete("namespaces", "", "default", "");
     cluster.settle();
     assert!(cluster.list(SETS, "").is_empty() && cluster.list("pods", "").is_empty());

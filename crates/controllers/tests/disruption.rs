@@ -1,4 +1,4 @@
-//! Scenarios of PodDisruptionBudgets: what is counted, from when on, and what cannot be counted.
+//! Tests of the status of PodDisruptionBudgets.
 
 use crate::cluster::{Cluster, condition, deployment, pod, replica_set};
 use serde_json::{Value, json};
@@ -45,8 +45,8 @@ fn numbers_and_percents_are_of_what_the_controllers_want() {
         let cluster = with(spec.clone());
         assert_eq!(counts(&cluster), want, "{spec}");
         let object = cluster.get(BUDGETS, "default", "b").expect("the budget");
-        let told = if want[3] > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
-        assert_eq!(condition(&object, "DisruptionAllowed"), told, "{spec}");
+        let recorded = if want[3] > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
+        assert_eq!(condition(&object, "DisruptionAllowed"), recorded, "{spec}");
         assert_eq!(object["status"]["observedGeneration"], 1);
     }
 }

@@ -36,12 +36,13 @@ fn endpoints_say_who_answers() {
     cluster.create("services", web());
     cluster.settle();
     let empty = endpoints(&cluster, "web");
-    let born = cluster.get("services", "default", "web").expect("a service")["metadata"]["creationTimestamp"].clone();
+    let created =
+        cluster.get("services", "default", "web").expect("a service")["metadata"]["creationTimestamp"].clone();
     assert_eq!(
         empty["metadata"]["labels"],
         json!({"team": "x", "endpoints.kubernetes.io/managed-by": "endpoint-controller"})
     );
-    assert_eq!((&empty["subsets"], &empty["metadata"]["annotations"][TRIGGERED]), (&Value::Null, &born));
+    assert_eq!((&empty["subsets"], &empty["metadata"]["annotations"][TRIGGERED]), (&Value::Null, &created));
     cluster.now.0 += 5_000;
     let now = cluster.now.rfc3339();
     cluster.create(SETS, replica_set("web", 3));
@@ -63,16 +64,16 @@ fn endpoints_say_who_answers() {
             {"kind": "Pod", "namespace": "default", "name": name, "uid": known["metadata"]["uid"]}})
     );
     assert_eq!(full["metadata"]["annotations"][TRIGGERED], now);
-    // Not ready, then ready, then going.
+    // The pod is first not ready, then ready, then terminating.
     cluster.update("pods", "default", &name, |value| value["status"]["conditions"][0]["status"] = "False".into());
     cluster.settle();
     let subset = endpoints(&cluster, "web")["subsets"][0].clone();
     assert_eq!((addresses(&subset, "addresses"), addresses(&subset, "notReadyAddresses")), (2, 1));
     cluster.delete("pods", "default", &name, "");
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert_eq!(addresses(&endpoints(&cluster, "web")["subsets"][0], "notReadyAddresses"), 0);
     cluster.settle();
-    // What somebody wrote into them, or took away, is made good.
+    // The controller reverts manual changes and deletions.
     cluster.update("endpoints", "default", "web", |value| value["subsets"] = json!([]));
     cluster.settle();
     assert_eq!(addresses(&endpoints(&cluster, "web")["subsets"][0], "addresses"), 3);
@@ -135,7 +136,7 @@ fn what_one_object_cannot_hold_is_left_out() {
             "conditions": [{"type": "Ready", "status": ready}]});
         cluster.create("pods", value);
     }
-    cluster.settle_deciders();
+    cluster.run_controllers();
     let full = endpoints(&cluster, "web");
     let subset = &full["subsets"][0];
     assert_eq!((addresses(subset, "addresses"), addresses(subset, "notReadyAddresses")), (999, 1));
@@ -176,7 +177,7 @@ fn endpoints_made_by_hand_are_mirrored() {
         json!([{"addresses": ["192.0.2.1"], "conditions": {"ready": true}, "hostname": "one"},
             {"addresses": ["192.0.2.2"], "conditions": {"ready": false}}])
     );
-    // A change goes into the slice that is there.
+    // A change updates the existing slice.
     let name = of("IPv4")["metadata"]["name"].as_str().expect("a name").to_owned();
     cluster
         .update("endpoints", "default", "ext", |value| value["subsets"][0]["addresses"] = json!([{"ip": "192.0.2.9"}]));

@@ -1,4 +1,4 @@
-//! Scenarios of FlowSchemas: they say whether their level is there, as it comes and goes.
+//! Tests of the FlowSchema condition `Dangling`.
 
 use crate::cluster::Cluster;
 use api::flow_control::{LEVELS, SCHEMAS};
@@ -12,7 +12,7 @@ fn a_schema_says_whether_its_level_is_there() {
         json!({"apiVersion": version, "kind": "PriorityLevelConfiguration", "metadata": {"name": "l"}, "spec": {}});
     let schema = json!({"apiVersion": version, "kind": "FlowSchema", "metadata": {"name": "s"},
         "spec": {"priorityLevelConfiguration": {"name": "l"}}});
-    let told = |cluster: &Cluster| {
+    let recorded = |cluster: &Cluster| {
         let schema = cluster.get(SCHEMAS, "", "s").expect("the schema");
         let one = schema["status"]["conditions"][0].clone();
         format!("{} {} {}: {}", one["type"], one["status"], one["reason"], one["message"]).replace(['"', '\\'], "")
@@ -20,11 +20,11 @@ fn a_schema_says_whether_its_level_is_there() {
     let start = "This FlowSchema references the PriorityLevelConfiguration object named l";
     cluster.create(SCHEMAS, schema);
     cluster.settle();
-    assert_eq!(told(&cluster), format!("Dangling True NotFound: {start} but there is no such object"));
+    assert_eq!(recorded(&cluster), format!("Dangling True NotFound: {start} but there is no such object"));
     cluster.create(LEVELS, level);
     cluster.settle();
-    assert_eq!(told(&cluster), format!("Dangling False Found: {start} and it exists"));
+    assert_eq!(recorded(&cluster), format!("Dangling False Found: {start} and it exists"));
     cluster.delete(LEVELS, "", "l", "");
     cluster.settle();
-    assert_eq!(told(&cluster), format!("Dangling True NotFound: {start} but there is no such object"));
+    assert_eq!(recorded(&cluster), format!("Dangling True NotFound: {start} but there is no such object"));
 }

@@ -1,18 +1,23 @@
-//! Scenarios of Jobs: to the end of their work, with pods that fail, are deleted, suspended, late.
+//! Tests of Jobs and CronJobs: completion, failures, deletion, suspension and deadlines.
 
 use crate::cluster;
-use crate::cluster::jobs::{JOBS, TRACKING, active, begun, counts, end, end_all, held, indexes, job, name, told, w};
+use crate::cluster::jobs::{
+    JOBS, TRACKING, active, counts, current_job, end, end_all, events, indexes, job, name, started, tracked_pods,
+};
 use crate::cluster::{Cluster, condition};
 use serde_json::{Value, json};
 
 #[test]
 fn a_job_runs_until_it_has_succeeded_often_enough() {
-    let mut cluster = begun(json!({"completions": 3, "parallelism": 2}));
-    let uid = w(&cluster)["metadata"]["uid"].clone();
-    assert_eq!(w(&cluster)["spec"]["selector"], json!({"matchLabels": {"batch.kubernetes.io/controller-uid": uid}}));
-    assert_eq!(w(&cluster)["metadata"]["generation"], 1);
-    assert_eq!((counts(&cluster), held(&cluster)), ([2, 0, 0], 2));
-    assert_eq!(w(&cluster)["status"]["ready"], 2);
+    let mut cluster = started(json!({"completions": 3, "parallelism": 2}));
+    let uid = current_job(&cluster)["metadata"]["uid"].clone();
+    assert_eq!(
+        current_job(&cluster)["spec"]["selector"],
+        json!({"matchLabels": {"batch.kubernetes.io/controller-uid": uid}})
+    );
+    assert_eq!(current_job(&cluster)["metadata"]["generation"], 1);
+    assert_eq!((counts(&cluster), tracked_pods(&cluster)), ([2, 0, 0], 2));
+    assert_eq!(current_job(&cluster)["status"]["ready"], 2);
     for pod in active(&cluster) {
         let labels = &pod["metadata"]["labels"];
         assert_eq!((&labels["controller-uid"], &labels["job-name"]), (&uid, &json!("w")));
@@ -30,19 +35,19 @@ fn a_job_runs_until_it_has_succeeded_often_enough() {
     cluster.settle();
     assert_eq!(counts(&cluster), [1, 2, 0], "no more than are still needed");
     end_all(&mut cluster, "Succeeded");
-    assert_eq!((counts(&cluster), held(&cluster)), ([0, 3, 0], 0));
-    let status = w(&cluster)["status"].clone();
+    assert_eq!((counts(&cluster), tracked_pods(&cluster)), ([0, 3, 0], 0));
+    let status = current_job(&cluster)["status"].clone();
     assert_eq!(
         (&status["ready"], &status["terminating"], &status["uncountedTerminatedPods"]),
         (&json!(0), &json!(0), &json!({}))
     );
     assert!(status["startTime"].is_string() && status["completionTime"].is_string());
     for kind in ["SuccessCriteriaMet", "Complete"] {
-        assert_eq!(condition(&w(&cluster), kind), ("True", "CompletionsReached"));
+        assert_eq!(condition(&current_job(&cluster), kind), ("True", "CompletionsReached"));
     }
     assert_eq!(cluster.list("pods", "default").len(), 3, "they stay for their logs");
-    let told = told(&cluster);
-    assert!(told.contains(&"SuccessfulCreate".into()) && told.contains(&"Completed".into()), "{told:?}");
+    let recorded = events(&cluster);
+    assert!(recorded.contains(&"SuccessfulCreate".into()) && recorded.contains(&"Completed".into()), "{recorded:?}");
     cluster.delete(JOBS, "default", "w", "");
     cluster.settle();
     assert!(cluster.list("pods", "default").is_empty());
@@ -50,7 +55,7 @@ fn a_job_runs_until_it_has_succeeded_often_enough() {
 
 #[test]
 fn a_work_queue_is_done_when_one_pod_succeeded_and_none_is_left() {
-    let mut cluster = begun(json!({"parallelism": 3}));
+    let mut cluster = started(json!({"parallelism": 3}));
     assert_eq!(counts(&cluster), [3, 0, 0]);
     let pods = active(&cluster);
     end(&mut cluster, &pods[0], "Succeeded");
@@ -59,12 +64,12 @@ fn a_work_queue_is_done_when_one_pod_succeeded_and_none_is_left() {
     cluster.advance(60);
     assert_eq!(counts(&cluster), [1, 1, 1], "no new ones");
     end_all(&mut cluster, "Succeeded");
-    assert_eq!((counts(&cluster), condition(&w(&cluster), "Complete").0), ([0, 2, 1], "True"));
+    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 2, 1], "True"));
 }
 
 #[test]
 fn each_index_succeeds_once() {
-    let mut cluster = begun(json!({"completions": 4, "parallelism": 2, "completionMode": "Indexed"}));
+    let mut cluster = started(json!({"completions": 4, "parallelism": 2, "completionMode": "Indexed"}));
     assert_eq!(indexes(&cluster), ["0", "1"]);
     for pod in active(&cluster) {
         let index =
@@ -77,7 +82,10 @@ fn each_index_succeeds_once() {
     let pods = active(&cluster);
     end(&mut cluster, &pods[1], "Succeeded");
     cluster.settle();
-    assert_eq!((indexes(&cluster).join(","), &w(&cluster)["status"]["completedIndexes"]), ("0,2".into(), &json!("1")));
+    assert_eq!(
+        (indexes(&cluster).join(","), &current_job(&cluster)["status"]["completedIndexes"]),
+        ("0,2".into(), &json!("1"))
+    );
     end(&mut cluster, &pods[0], "Failed");
     cluster.settle();
     assert_eq!((indexes(&cluster).join(","), counts(&cluster)), ("2".into(), [1, 1, 1]));
@@ -85,13 +93,13 @@ fn each_index_succeeds_once() {
     assert_eq!(indexes(&cluster), ["0", "2"]);
     end_all(&mut cluster, "Succeeded");
     end_all(&mut cluster, "Succeeded");
-    assert_eq!((counts(&cluster), &w(&cluster)["status"]["completedIndexes"]), ([0, 4, 1], &json!("0-3")));
-    assert_eq!(condition(&w(&cluster), "Complete").0, "True");
+    assert_eq!((counts(&cluster), &current_job(&cluster)["status"]["completedIndexes"]), ([0, 4, 1], &json!("0-3")));
+    assert_eq!(condition(&current_job(&cluster), "Complete").0, "True");
 }
 
 #[test]
 fn failures_wait_longer_each_time_and_are_too_many_at_last() {
-    let mut cluster = begun(json!({"completions": 2, "parallelism": 1, "backoffLimit": 2}));
+    let mut cluster = started(json!({"completions": 2, "parallelism": 1, "backoffLimit": 2}));
     for wait in [10, 20] {
         end_all(&mut cluster, "Failed");
         cluster.advance(wait - 1);
@@ -102,10 +110,11 @@ fn failures_wait_longer_each_time_and_are_too_many_at_last() {
     end_all(&mut cluster, "Failed");
     assert_eq!(counts(&cluster), [0, 0, 3]);
     for kind in ["FailureTarget", "Failed"] {
-        assert_eq!(condition(&w(&cluster), kind), ("True", "BackoffLimitExceeded"));
+        assert_eq!(condition(&current_job(&cluster), kind), ("True", "BackoffLimitExceeded"));
     }
     assert!(
-        told(&cluster).contains(&"BackoffLimitExceeded".into()) && w(&cluster)["status"]["completionTime"].is_null()
+        events(&cluster).contains(&"BackoffLimitExceeded".into())
+            && current_job(&cluster)["status"]["completionTime"].is_null()
     );
     cluster.advance(1_000);
     assert_eq!(active(&cluster).len(), 0);
@@ -113,7 +122,7 @@ fn failures_wait_longer_each_time_and_are_too_many_at_last() {
 
 #[test]
 fn containers_that_are_run_again_in_their_pod_count_as_failures() {
-    let mut cluster = begun(json!({"backoffLimit": 3}));
+    let mut cluster = started(json!({"backoffLimit": 3}));
     cluster.update(JOBS, "default", "w", |job| job["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into());
     for restarts in 1..=3 {
         let pod = active(&cluster).remove(0);
@@ -123,37 +132,37 @@ fn containers_that_are_run_again_in_their_pod_count_as_failures() {
         cluster.settle();
         assert_eq!(counts(&cluster)[0], i64::from(restarts < 3), "{restarts} restarts");
     }
-    assert_eq!(condition(&w(&cluster), "Failed"), ("True", "BackoffLimitExceeded"));
+    assert_eq!(condition(&current_job(&cluster), "Failed"), ("True", "BackoffLimitExceeded"));
     assert!(cluster.list("pods", "default").is_empty());
 }
 
 #[test]
 fn a_suspended_job_has_no_pods_and_goes_on_where_it_was() {
-    let mut cluster = begun(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 60}));
+    let mut cluster = started(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 60}));
     let first = active(&cluster).remove(0);
     end(&mut cluster, &first, "Succeeded");
     cluster.settle();
     cluster.update(JOBS, "default", "w", |job| job["spec"]["suspend"] = true.into());
     cluster.settle();
-    assert_eq!((counts(&cluster), active(&cluster).len(), held(&cluster)), ([0, 1, 0], 0, 0));
-    assert_eq!(condition(&w(&cluster), "Suspended"), ("True", "JobSuspended"));
+    assert_eq!((counts(&cluster), active(&cluster).len(), tracked_pods(&cluster)), ([0, 1, 0], 0, 0));
+    assert_eq!(condition(&current_job(&cluster), "Suspended"), ("True", "JobSuspended"));
     cluster.advance(1_800);
     cluster.update(JOBS, "default", "w", |job| job["spec"]["suspend"] = false.into());
     cluster.settle();
-    assert_eq!(condition(&w(&cluster), "Suspended"), ("False", "JobResumed"));
+    assert_eq!(condition(&current_job(&cluster), "Suspended"), ("False", "JobResumed"));
     assert_eq!(counts(&cluster), [2, 1, 0]);
     cluster.advance(59);
     end_all(&mut cluster, "Succeeded");
-    assert_eq!((counts(&cluster), condition(&w(&cluster), "Complete").0), ([0, 3, 0], "True"));
-    let told = told(&cluster);
+    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 3, 0], "True"));
+    let recorded = events(&cluster);
     for reason in ["Suspended", "Resumed", "SuccessfulDelete"] {
-        assert!(told.contains(&reason.into()), "{reason} in {told:?}");
+        assert!(recorded.contains(&reason.into()), "{reason} in {recorded:?}");
     }
 }
 
 #[test]
 fn a_job_that_is_late_fails_with_what_it_has() {
-    let mut cluster = begun(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 30}));
+    let mut cluster = started(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 30}));
     let first = active(&cluster).remove(0);
     end(&mut cluster, &first, "Succeeded");
     cluster.settle();
@@ -161,18 +170,18 @@ fn a_job_that_is_late_fails_with_what_it_has() {
     assert_eq!(counts(&cluster), [2, 1, 0]);
     cluster.lost.insert("n1".into());
     cluster.advance(2);
-    assert_eq!((counts(&cluster), &w(&cluster)["status"]["terminating"]), ([0, 1, 2], &json!(2)));
-    assert_eq!(condition(&w(&cluster), "FailureTarget"), ("True", "DeadlineExceeded"));
-    assert_eq!(condition(&w(&cluster), "Failed").0, "", "not before its pods have ended");
+    assert_eq!((counts(&cluster), &current_job(&cluster)["status"]["terminating"]), ([0, 1, 2], &json!(2)));
+    assert_eq!(condition(&current_job(&cluster), "FailureTarget"), ("True", "DeadlineExceeded"));
+    assert_eq!(condition(&current_job(&cluster), "Failed").0, "", "not before its pods have ended");
     cluster.lost.clear();
     cluster.settle();
-    assert_eq!(condition(&w(&cluster), "Failed"), ("True", "DeadlineExceeded"));
-    assert_eq!((counts(&cluster), &w(&cluster)["status"]["terminating"]), ([0, 1, 2], &json!(0)));
+    assert_eq!(condition(&current_job(&cluster), "Failed"), ("True", "DeadlineExceeded"));
+    assert_eq!((counts(&cluster), &current_job(&cluster)["status"]["terminating"]), ([0, 1, 2], &json!(0)));
 }
 
 #[test]
-fn a_finished_job_goes_in_time_with_its_pods() {
-    let mut cluster = begun(json!({"ttlSecondsAfterFinished": 100}));
+fn a_finished_job_is_deleted_in_time_with_its_pods() {
+    let mut cluster = started(json!({"ttlSecondsAfterFinished": 100}));
     end_all(&mut cluster, "Succeeded");
     cluster.advance(99);
     assert_eq!(counts(&cluster), [0, 1, 0]);
@@ -191,9 +200,9 @@ fn a_job_of_another_controller_is_left_to_it() {
         cluster.create(JOBS, value);
         cluster.new_leader();
         cluster.settle();
-        assert_eq!((counts(&cluster)[0], held(&cluster)), if ours { (1, 1) } else { (0, 0) }, "{manager}");
-        assert_eq!(w(&cluster)["status"] == json!({}), !ours);
-        // Its controller says how it ended; then it goes as every Job does.
+        assert_eq!((counts(&cluster)[0], tracked_pods(&cluster)), if ours { (1, 1) } else { (0, 0) }, "{manager}");
+        assert_eq!(current_job(&cluster)["status"] == json!({}), !ours);
+        // The managing controller finishes the Job. The TTL applies in both cases.
         if ours {
             end_all(&mut cluster, "Succeeded");
         } else {
@@ -208,15 +217,15 @@ fn a_job_of_another_controller_is_left_to_it() {
         cluster.advance(2);
         assert!(cluster.get(JOBS, "default", "w").is_none(), "{manager}");
     }
-    // What its pods are known by it gets all the same: that is no controller's matter.
-    let cluster = begun(json!({"managedBy": "example.com/multi"}));
-    assert!(w(&cluster)["spec"]["selector"]["matchLabels"]["batch.kubernetes.io/controller-uid"].is_string());
+    // The selector is generated regardless of `managedBy`.
+    let cluster = started(json!({"managedBy": "example.com/multi"}));
+    assert!(current_job(&cluster)["spec"]["selector"]["matchLabels"]["batch.kubernetes.io/controller-uid"].is_string());
     assert!(cluster.list("pods", "default").is_empty());
 }
 
 #[test]
 fn a_pod_that_is_deleted_after_it_succeeded_is_counted_once() {
-    let mut cluster = begun(json!({"completions": 2, "parallelism": 1}));
+    let mut cluster = started(json!({"completions": 2, "parallelism": 1}));
     let pod = active(&cluster).remove(0);
     end(&mut cluster, &pod, "Succeeded");
     cluster.delete("pods", "default", &name(&pod), TRACKING);
@@ -227,32 +236,32 @@ fn a_pod_that_is_deleted_after_it_succeeded_is_counted_once() {
     cluster.settle();
     cluster.delete("pods", "default", &name(&pod), "");
     cluster.settle();
-    assert_eq!((counts(&cluster), condition(&w(&cluster), "Complete").0), ([0, 2, 0], "True"));
+    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 2, 0], "True"));
 }
 
 #[test]
 fn a_pod_that_is_deleted_while_it_runs_has_failed() {
-    let mut cluster = begun(json!({"completions": 1}));
+    let mut cluster = started(json!({"completions": 1}));
     let pod = active(&cluster).remove(0);
     cluster.delete("pods", "default", &name(&pod), TRACKING);
     cluster.settle();
     cluster.advance(10);
     assert_eq!(counts(&cluster), [1, 0, 1]);
-    // Who would rather wait says so: the pod is neither counted nor replaced before it has ended.
-    let mut cluster = begun(json!({"completions": 1, "podReplacementPolicy": "Failed"}));
+    // With `podReplacementPolicy: Failed`, the pod is neither counted nor replaced until it has terminated.
+    let mut cluster = started(json!({"completions": 1, "podReplacementPolicy": "Failed"}));
     let pod = active(&cluster).remove(0);
     cluster.delete("pods", "default", &name(&pod), TRACKING);
     cluster.settle();
     cluster.advance(20);
-    assert_eq!((counts(&cluster), &w(&cluster)["status"]["terminating"]), ([0, 0, 0], &json!(1)));
+    assert_eq!((counts(&cluster), &current_job(&cluster)["status"]["terminating"]), ([0, 0, 0], &json!(1)));
     end(&mut cluster, &pod, "Succeeded");
     cluster.settle();
-    assert_eq!((counts(&cluster), condition(&w(&cluster), "Complete").0), ([0, 1, 0], "True"));
+    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 1, 0], "True"));
 }
 
 #[test]
 fn a_new_leader_goes_on_in_the_middle() {
-    let mut cluster = begun(json!({"completions": 3, "parallelism": 2}));
+    let mut cluster = started(json!({"completions": 3, "parallelism": 2}));
     let pods = active(&cluster);
     end(&mut cluster, &pods[0], "Succeeded");
     end(&mut cluster, &pods[1], "Failed");
@@ -269,12 +278,12 @@ fn a_new_leader_goes_on_in_the_middle() {
     end_all(&mut cluster, "Succeeded");
     cluster.new_leader();
     cluster.settle();
-    assert_eq!((counts(&cluster), condition(&w(&cluster), "Complete").0), ([0, 3, 1], "True"));
+    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 3, 1], "True"));
 }
 
 #[test]
 fn parallelism_may_change_and_what_it_ends_does_not_count() {
-    let mut cluster = begun(json!({"completions": 9, "parallelism": 4}));
+    let mut cluster = started(json!({"completions": 9, "parallelism": 4}));
     for parallelism in [1, 6, 0, 2] {
         cluster.update(JOBS, "default", "w", |job| job["spec"]["parallelism"] = parallelism.into());
         cluster.settle();
@@ -283,14 +292,14 @@ fn parallelism_may_change_and_what_it_ends_does_not_count() {
 }
 
 #[test]
-fn pods_are_let_go_whose_job_is_gone() {
+fn pods_are_let_go_whose_job_is_deleted() {
     for finalizer in ["", "orphan", "foregroundDeletion"] {
-        let mut cluster = begun(json!({"completions": 2, "parallelism": 2}));
+        let mut cluster = started(json!({"completions": 2, "parallelism": 2}));
         cluster.delete(JOBS, "default", "w", finalizer);
         cluster.settle();
         assert!(cluster.get(JOBS, "default", "w").is_none());
         assert_eq!(
-            (cluster.list("pods", "default").len(), held(&cluster)),
+            (cluster.list("pods", "default").len(), tracked_pods(&cluster)),
             (if finalizer == "orphan" { 2 } else { 0 }, 0)
         );
     }
@@ -306,11 +315,11 @@ fn a_job_with_a_selector_of_its_own_takes_what_is_nobodys() {
     cluster.create(JOBS, value);
     cluster.new_leader();
     cluster.settle();
-    assert_eq!((counts(&cluster), held(&cluster)), ([2, 0, 0], 2));
+    assert_eq!((counts(&cluster), tracked_pods(&cluster)), ([2, 0, 0], 2));
     assert!(active(&cluster).iter().any(|pod| name(pod) == "early"));
     cluster.update("pods", "default", "early", |pod| pod["metadata"]["labels"] = json!({"app": "x"}));
     cluster.settle();
-    assert_eq!((active(&cluster).len(), held(&cluster)), (3, 2), "it is let go, and replaced");
+    assert_eq!((active(&cluster).len(), tracked_pods(&cluster)), (3, 2), "it is let go, and replaced");
 }
 
 /// A CronJob `n` that is due every five minutes.
@@ -358,7 +367,7 @@ fn a_cron_job_makes_a_job_each_time_it_is_due() {
 
 #[test]
 fn a_cron_job_goes_by_the_clocks_of_its_zone_or_by_an_interval() {
-    // Three quarters of an hour off everybody else: what is due there at 0 is due here at 15.
+    // The zone is UTC+5:45, so minute 0 there is minute 15 in UTC.
     let mut cluster = nightly(json!({"schedule": "0 * * * *", "timeZone": "Asia/Kathmandu"}));
     cluster.advance(60 * 60);
     let made = cluster.list(JOBS, "default");

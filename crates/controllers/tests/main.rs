@@ -1,20 +1,20 @@
-//! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+//! All integration tests of this crate, in one executable to save link time.
 mod accounts;
 mod admission;
 mod cluster;
 mod cluster_dns;
 mod cluster_roles;
-mod daemon_set_fates;
+mod daemon_set_properties;
 mod daemon_set_updates;
 mod daemon_sets;
 mod disruption;
 mod endpoints;
 mod flow_schemas;
 mod job_failure_policy;
-mod job_fates;
 mod job_indexes;
+mod job_properties;
 mod jobs;
-mod life_and_death;
+mod lifecycle;
 mod quotas;
 mod services;
 mod stateful_sets;

@@ -1,4 +1,4 @@
-//! Scenarios of ResourceQuotas: what is counted and given back, and controllers that want more than there is.
+//! Tests of ResourceQuota usage, and of controllers that exceed a quota.
 
 use crate::cluster::{Cluster, condition, deployment, pod, replica_set};
 use serde_json::{Value, json};
@@ -15,10 +15,10 @@ fn used(cluster: &Cluster) -> Value {
     cluster.get(QUOTAS, "default", "q").expect("the quota")["status"]["used"].clone()
 }
 
-fn told(cluster: &Cluster, reason: &str) -> Vec<String> {
+fn event_messages(cluster: &Cluster, reason: &str) -> Vec<String> {
     let events = cluster.list("events", "default");
-    let told = events.iter().filter(|event| event["reason"] == reason);
-    told.map(|event| event["message"].as_str().unwrap_or_default().to_owned()).collect()
+    let recorded = events.iter().filter(|event| event["reason"] == reason);
+    recorded.map(|event| event["message"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn what_is_there_is_counted_and_given_back() {
 }
 
 #[test]
-fn a_replica_set_makes_what_there_is_room_for_and_says_why_not_more() {
+fn a_replica_set_fills_the_quota_and_reports_the_rest() {
     let mut cluster = Cluster::new(2);
     cluster.create(QUOTAS, quota(json!({"pods": "3"})));
     cluster.settle();
@@ -50,7 +50,7 @@ fn a_replica_set_makes_what_there_is_room_for_and_says_why_not_more() {
     let set = cluster.get(SETS, "default", "web").expect("the set");
     assert_eq!(condition(&set, "ReplicaFailure"), ("True", "FailedCreate"));
     let want = "Error creating: pods \"web-\" is forbidden: exceeded quota: q, requested: pods=1, used: pods=3, limited: pods=3";
-    assert_eq!(told(&cluster, "FailedCreate"), [want]);
+    assert_eq!(event_messages(&cluster, "FailedCreate"), [want]);
     cluster.update(QUOTAS, "default", "q", |quota| quota["spec"]["hard"]["pods"] = "4".into());
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 4, "it hears of the room");
@@ -72,7 +72,7 @@ fn a_pod_that_does_not_say_what_is_counted_is_not_made() {
     cluster.create(SETS, replica_set("web", 2));
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 0);
-    assert!(told(&cluster, "FailedCreate")[0].contains("failed quota: q: must specify requests.cpu for: c"));
+    assert!(event_messages(&cluster, "FailedCreate")[0].contains("failed quota: q: must specify requests.cpu for: c"));
 }
 
 #[test]
@@ -82,7 +82,9 @@ fn whatever_a_controller_makes_is_charged() {
     cluster.create("deployments.apps", deployment("web", 1));
     cluster.settle();
     assert_eq!(cluster.list(SETS, "default").len(), 0);
-    assert!(told(&cluster, "FailedCreate")[0].contains("exceeded quota: q, requested: count/replicasets.apps=1"));
+    assert!(
+        event_messages(&cluster, "FailedCreate")[0].contains("exceeded quota: q, requested: count/replicasets.apps=1")
+    );
     cluster.update(QUOTAS, "default", "q", |quota| quota["spec"]["hard"]["count/replicasets.apps"] = "1".into());
     cluster.advance(11);
     assert_eq!(cluster.list(SETS, "default").len(), 1);

@@ -1,4 +1,4 @@
-//! Scenarios of Services: their slices hold the pods that answer, and change no more than they must.
+//! Tests that EndpointSlices list a Service's pods and change as little as possible.
 
 use crate::cluster::{Cluster, pod, replica_set};
 use serde_json::{Value, json};
@@ -38,14 +38,14 @@ fn a_slice_holds_the_pods_that_answer() {
     assert_eq!(slices[0]["metadata"]["labels"]["kubernetes.io/service-name"], "web");
     assert_eq!(slices[0]["metadata"]["ownerReferences"][0]["kind"], "Service");
     let name = endpoints(&cluster)[0]["targetRef"]["name"].as_str().expect("a pod").to_owned();
-    // One that is not ready stays in the slice, and is not ready there.
+    // An unready pod remains in the slice, marked as not ready.
     cluster.update("pods", "default", &name, |value| value["status"]["conditions"][0]["status"] = "False".into());
     cluster.settle();
     assert_eq!((endpoints(&cluster).len(), ready(&cluster)), (3, 2));
     cluster.update("pods", "default", &name, |value| value["status"]["conditions"][0]["status"] = "True".into());
-    // One that is stopping still serves, and is no longer ready for new clients.
+    // A terminating pod is serving but not ready.
     cluster.delete("pods", "default", &name, "");
-    cluster.settle_deciders();
+    cluster.run_controllers();
     let stopping = endpoints(&cluster).into_iter().find(|endpoint| endpoint["targetRef"]["name"] == name.as_str());
     assert_eq!(
         stopping.expect("it is still there")["conditions"],

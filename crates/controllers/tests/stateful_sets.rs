@@ -19,7 +19,7 @@ fn set_image(cluster: &mut Cluster, image: &str) {
     change(cluster, |value| value["spec"]["template"]["spec"]["containers"][0]["image"] = image.into());
 }
 
-fn made(change: impl FnOnce(&mut Value)) -> Cluster {
+fn converged(change: impl FnOnce(&mut Value)) -> Cluster {
     let mut cluster = Cluster::new(3);
     let mut value = stateful_set("db", 3);
     change(&mut value);
@@ -46,11 +46,11 @@ fn pods(cluster: &Cluster) -> String {
     cluster.list("pods", "default").iter().map(one).collect::<Vec<_>>().join(" ")
 }
 
-/// What is there after each turn of the deciders, with a turn of the kubelet between, until nothing changes any more.
+/// Alternates the controllers and the kubelet until convergence. Returns the pods after each run of the controllers.
 fn turns(cluster: &mut Cluster) -> Vec<String> {
     let mut turns = Vec::new();
     loop {
-        cluster.settle_deciders();
+        cluster.run_controllers();
         let now = pods(cluster);
         if turns.last() != Some(&now) {
             turns.push(now);
@@ -82,7 +82,7 @@ fn rolled_out(set: &Value) -> bool {
 
 #[test]
 fn pods_come_one_after_the_other_and_know_who_they_are() {
-    let mut cluster = made(|value| value["spec"]["ordinals"] = json!({"start": 5}));
+    let mut cluster = converged(|value| value["spec"]["ordinals"] = json!({"start": 5}));
     let first = turns(&mut cluster);
     assert_eq!(first, ["db-5:one", "db-5:one db-6:one", "db-5:one db-6:one db-7:one"]);
     let pod = cluster.get("pods", "default", "db-6").expect("the pod");
@@ -101,13 +101,13 @@ fn pods_come_one_after_the_other_and_know_who_they_are() {
     }
     assert!(rolled_out(&set));
     let events = cluster.list("events", "default");
-    let told = |reason: &str| events.iter().filter(|event| event["reason"] == reason).count();
-    assert_eq!((told("SuccessfulCreate"), told("FailedCreate")), (3, 0));
+    let recorded = |reason: &str| events.iter().filter(|event| event["reason"] == reason).count();
+    assert_eq!((recorded("SuccessfulCreate"), recorded("FailedCreate")), (3, 0));
 }
 
 #[test]
 fn nothing_goes_on_while_one_is_not_ready() {
-    let mut cluster = made(|_| {});
+    let mut cluster = converged(|_| {});
     cluster.pods_become_ready = false;
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:one");
@@ -117,18 +117,18 @@ fn nothing_goes_on_while_one_is_not_ready() {
 
 #[test]
 fn parallel_pods_come_and_go_at_once() {
-    let mut cluster = made(|value| value["spec"]["podManagementPolicy"] = "Parallel".into());
+    let mut cluster = converged(|value| value["spec"]["podManagementPolicy"] = "Parallel".into());
     assert_eq!(turns(&mut cluster), ["db-0:one db-1:one db-2:one"]);
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert_eq!(pods(&cluster), "db-0:one (db-1:one) (db-2:one)");
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:one");
-    // A rolling update takes one at a time all the same.
+    // A rolling update still replaces one pod at a time.
     change(&mut cluster, |value| value["spec"]["replicas"] = 2.into());
     cluster.settle();
     set_image(&mut cluster, "two");
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert_eq!(pods(&cluster), "db-0:one (db-1:one)");
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:two db-1:two");
@@ -136,19 +136,19 @@ fn parallel_pods_come_and_go_at_once() {
 
 #[test]
 fn a_large_parallel_set_is_made_in_few_commands() {
-    let mut cluster = made(|value| {
+    let mut cluster = converged(|value| {
         value["spec"]["podManagementPolicy"] = "Parallel".into();
         value["spec"]["replicas"] = 1_200.into();
     });
     let before = cluster.view().index();
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert_eq!(cluster.active("default").len(), 1_200);
     assert!(cluster.view().index() - before < 20, "{} entries", cluster.view().index() - before);
 }
 
 #[test]
 fn pods_go_from_the_top_one_at_a_time_and_only_while_all_are_well() {
-    let mut cluster = made(|_| {});
+    let mut cluster = converged(|_| {});
     cluster.settle();
     let sick = |cluster: &mut Cluster, name: &str, status: &str| {
         cluster.update("pods", "default", name, |value| value["status"]["conditions"][0]["status"] = status.into());
@@ -164,7 +164,7 @@ fn pods_go_from_the_top_one_at_a_time_and_only_while_all_are_well() {
 
 #[test]
 fn of_those_that_are_too_many_only_one_is_on_its_way_out() {
-    let mut cluster = made(|_| {});
+    let mut cluster = converged(|_| {});
     cluster.settle();
     cluster.delete("pods", "default", "db-1", "");
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
@@ -173,7 +173,7 @@ fn of_those_that_are_too_many_only_one_is_on_its_way_out() {
 
 #[test]
 fn an_update_goes_down_to_its_partition_and_back_again() {
-    let mut cluster = made(|value| value["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = 1.into());
+    let mut cluster = converged(|value| value["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = 1.into());
     cluster.settle();
     let first = db(&cluster)["status"]["currentRevision"].clone();
     set_image(&mut cluster, "two");
@@ -190,7 +190,7 @@ fn an_update_goes_down_to_its_partition_and_back_again() {
     assert!(rolled_out(&set));
     assert_eq!((&set["status"]["updatedReplicas"], &set["status"]["currentReplicas"]), (&json!(2), &json!(1)));
     assert_eq!(set["status"]["currentRevision"], first);
-    // One below the partition is made anew as it was, one above as it shall be.
+    // A pod below the partition is recreated with the old template, and a pod above it with the new one.
     cluster.delete("pods", "default", "db-0", "");
     cluster.delete("pods", "default", "db-2", "");
     cluster.settle();
@@ -216,7 +216,7 @@ fn an_update_goes_down_to_its_partition_and_back_again() {
 
 #[test]
 fn an_update_waits_until_pods_were_ready_for_long_enough() {
-    let mut cluster = made(|value| value["spec"]["minReadySeconds"] = 10.into());
+    let mut cluster = converged(|value| value["spec"]["minReadySeconds"] = 10.into());
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:one");
     cluster.advance(35);
@@ -229,8 +229,8 @@ fn an_update_waits_until_pods_were_ready_for_long_enough() {
     assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:two");
     cluster.advance(11);
     assert_eq!(pods(&cluster), "db-0:one db-1:two db-2:two");
-    // The next leader knows of no timer, and goes on all the same.
-    cluster.elect();
+    // A new leader has no timers, but continues the update.
+    cluster.new_leader();
     cluster.settle();
     cluster.advance(11);
     assert_eq!(pods(&cluster), "db-0:two db-1:two db-2:two");
@@ -238,7 +238,7 @@ fn an_update_waits_until_pods_were_ready_for_long_enough() {
 
 #[test]
 fn on_delete_leaves_pods_until_somebody_deletes_them() {
-    let mut cluster = made(|value| value["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
+    let mut cluster = converged(|value| value["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
     cluster.settle();
     set_image(&mut cluster, "two");
     cluster.settle();
@@ -251,7 +251,7 @@ fn on_delete_leaves_pods_until_somebody_deletes_them() {
 
 #[test]
 fn only_so_many_revisions_are_kept() {
-    let mut cluster = made(|value| value["spec"]["revisionHistoryLimit"] = 2.into());
+    let mut cluster = converged(|value| value["spec"]["revisionHistoryLimit"] = 2.into());
     for version in 0..6 {
         set_image(&mut cluster, &format!("v{version}"));
         cluster.settle();
@@ -264,7 +264,7 @@ fn only_so_many_revisions_are_kept() {
 
 #[test]
 fn a_revision_whose_name_is_taken_has_another() {
-    let mut cluster = made(|_| {});
+    let mut cluster = converged(|_| {});
     cluster.settle();
     let name = names(&cluster, REVISIONS).remove(0);
     cluster.delete(SETS, "default", "db", "");
@@ -281,8 +281,8 @@ fn a_revision_whose_name_is_taken_has_another() {
 }
 
 #[test]
-fn a_pod_is_made_again_only_when_the_old_one_is_gone() {
-    let mut cluster = made(|_| {});
+fn a_pod_is_made_again_only_when_the_old_one_is_deleted() {
+    let mut cluster = converged(|_| {});
     cluster.settle();
     let (old, node) = (uid(&cluster, "db-1"), cluster.get("pods", "default", "db-1").expect("the pod"));
     let node = node["spec"]["nodeName"].as_str().unwrap_or("").to_owned();
@@ -291,14 +291,14 @@ fn a_pod_is_made_again_only_when_the_old_one_is_gone() {
         cluster.update("nodes", "", &node, |value| value["status"]["conditions"][0]["status"] = status.into());
     };
     ready(&mut cluster, "Unknown");
-    // Long after its patience is over it is being deleted, and nothing else: its node may still run it.
+    // Long after its toleration expired the pod is still terminating, because its node may still run it.
     cluster.settle();
     cluster.advance(4_000);
-    cluster.elect();
+    cluster.new_leader();
     cluster.settle();
     assert_eq!(uid(&cluster, "db-1"), old);
     assert_eq!(pods(&cluster), "db-0:one (db-1:one) db-2:one");
-    // Its node comes back and ends it.
+    // The node returns and terminates the pod.
     cluster.lost.clear();
     ready(&mut cluster, "True");
     cluster.settle();
@@ -308,7 +308,7 @@ fn a_pod_is_made_again_only_when_the_old_one_is_gone() {
 
 #[test]
 fn an_operator_may_say_that_a_lost_node_is_off() {
-    let mut cluster = made(|_| {});
+    let mut cluster = converged(|_| {});
     cluster.settle();
     let old = uid(&cluster, "db-1");
     let node = cluster.get("pods", "default", "db-1").expect("the pod")["spec"]["nodeName"].clone();
@@ -327,16 +327,16 @@ fn an_operator_may_say_that_a_lost_node_is_off() {
 
 #[test]
 fn no_grace_is_a_little_grace_where_names_stay() {
-    let mut cluster = made(|value| value["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 0.into());
+    let mut cluster = converged(|value| value["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 0.into());
     cluster.settle();
     set_image(&mut cluster, "two");
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert_eq!(pods(&cluster), "db-0:one db-1:one (db-2:one)");
 }
 
 #[test]
-fn a_failed_pod_is_made_anew() {
-    let mut cluster = made(|_| {});
+fn a_failed_pod_is_recreated() {
+    let mut cluster = converged(|_| {});
     cluster.settle();
     let old = uid(&cluster, "db-1");
     cluster.update("pods", "default", "db-1", |value| value["status"]["phase"] = "Failed".into());
@@ -344,7 +344,7 @@ fn a_failed_pod_is_made_anew() {
     assert_ne!(uid(&cluster, "db-1"), old);
     assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:one");
     assert!(cluster.list("events", "default").iter().any(|event| event["reason"] == "RecreatingFailedPod"));
-    // One that fails again stays for a growing pause.
+    // Repeated failures increase the delay.
     for wait in [1, 2] {
         let failed = uid(&cluster, "db-1");
         cluster.update("pods", "default", "db-1", |value| value["status"]["phase"] = "Failed".into());
@@ -375,7 +375,7 @@ fn a_name_that_another_has_is_waited_for() {
 
 #[test]
 fn orphans_of_its_names_are_adopted_and_strangers_let_go() {
-    let mut cluster = made(|_| {});
+    let mut cluster = converged(|_| {});
     cluster.settle();
     let uids = ["db-0", "db-1", "db-2"].map(|name| uid(&cluster, name));
     cluster.delete(SETS, "default", "db", "orphan");
@@ -386,12 +386,12 @@ fn orphans_of_its_names_are_adopted_and_strangers_let_go() {
     assert_eq!(["db-0", "db-1", "db-2"].map(|name| uid(&cluster, name)), uids);
     assert!(rolled_out(&db(&cluster)));
     assert_eq!(names(&cluster, REVISIONS).len(), 1, "the revision was adopted too");
-    // One that loses its label is let go, and holds its name.
+    // A pod that loses its label is released, but still occupies the name.
     cluster.update("pods", "default", "db-2", |value| value["metadata"]["labels"] = json!({"app": "mine"}));
     cluster.settle();
     assert!(cluster.get("pods", "default", "db-2").expect("it stays")["metadata"]["ownerReferences"].is_null());
     assert_eq!(db(&cluster)["status"]["replicas"], 2);
-    // It comes back, with the labels of its name.
+    // The pod is adopted again, and its identity labels are restored.
     cluster.update("pods", "default", "db-2", |value| value["metadata"]["labels"]["app"] = "db".into());
     cluster.settle();
     let back = cluster.get("pods", "default", "db-2").expect("it is there");
@@ -411,7 +411,7 @@ fn with_claims(value: &mut Value, deleted: &str, scaled: &str) {
 
 #[test]
 fn claims_come_before_their_pods_and_stay() {
-    let mut cluster = made(|value| with_claims(value, "Retain", "Retain"));
+    let mut cluster = converged(|value| with_claims(value, "Retain", "Retain"));
     cluster.settle();
     assert_eq!(names(&cluster, CLAIMS), ["data-db-0", "data-db-1"]);
     let claim = cluster.get(CLAIMS, "default", "data-db-1").expect("the claim");
@@ -426,7 +426,7 @@ fn claims_come_before_their_pods_and_stay() {
     cluster.delete(SETS, "default", "db", "");
     cluster.settle();
     assert_eq!(names(&cluster, CLAIMS), ["data-db-0", "data-db-1"]);
-    // The next set of this name finds them.
+    // A new set with the same name reuses the claims.
     let kept = cluster.get(CLAIMS, "default", "data-db-0").expect("the claim");
     cluster.create(SETS, {
         let mut value = stateful_set("db", 1);
@@ -439,7 +439,7 @@ fn claims_come_before_their_pods_and_stay() {
 
 #[test]
 fn claims_go_with_pods_that_are_too_many_or_with_the_set() {
-    let mut cluster = made(|value| with_claims(value, "Delete", "Delete"));
+    let mut cluster = converged(|value| with_claims(value, "Delete", "Delete"));
     cluster.settle();
     let owner = |cluster: &Cluster| {
         cluster.get(CLAIMS, "default", "data-db-1").expect("the claim")["metadata"]["ownerReferences"][0]["kind"]
@@ -447,9 +447,9 @@ fn claims_go_with_pods_that_are_too_many_or_with_the_set() {
     };
     assert_eq!(owner(&cluster), "StatefulSet");
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert_eq!(owner(&cluster), "Pod");
-    // Before the pod is gone it is wanted again: the claim goes first, and the new pod has a new one.
+    // Scale up while the pod is terminating: the old claim is deleted first, and the new pod gets a new one.
     let old = cluster.get(CLAIMS, "default", "data-db-1").expect("the claim")["metadata"]["uid"].clone();
     change(&mut cluster, |value| value["spec"]["replicas"] = 2.into());
     cluster.settle();
@@ -464,9 +464,9 @@ fn claims_go_with_pods_that_are_too_many_or_with_the_set() {
 
 #[test]
 fn a_claim_that_is_lost_is_made_again_and_the_policy_may_change() {
-    let mut cluster = made(|value| with_claims(value, "Retain", "Retain"));
+    let mut cluster = converged(|value| with_claims(value, "Retain", "Retain"));
     cluster.settle();
-    // While its pod is there only force takes it away.
+    // A claim in use can be deleted only by removing its finalizer.
     cluster.update(CLAIMS, "default", "data-db-1", |claim| claim["metadata"]["finalizers"] = json!([]));
     cluster.delete(CLAIMS, "default", "data-db-1", "");
     cluster.settle();
@@ -489,11 +489,11 @@ fn a_claim_that_is_lost_is_made_again_and_the_policy_may_change() {
 
 #[test]
 fn a_new_leader_goes_on_at_every_step() {
-    let mut cluster = made(|_| {});
+    let mut cluster = converged(|_| {});
     let mut versions = ["two", "three"].into_iter();
     loop {
-        cluster.elect();
-        cluster.settle_deciders();
+        cluster.new_leader();
+        cluster.run_controllers();
         let ready = |pod: &&Value| pod["status"]["conditions"][0]["status"] == "True";
         let all = cluster.list("pods", "default");
         let waiting = all.iter().filter(|pod| !ready(pod) || !pod["metadata"]["deletionTimestamp"].is_null()).count();

@@ -1,8 +1,9 @@
-//! Scenarios of Deployments and ReplicaSets, from creation to the end of their pods.
+//! Tests of Deployments, ReplicaSets and ReplicationControllers.
 
 use crate::cluster;
 use crate::cluster::{Cluster, condition, deployment, pod, replica_set};
 use serde_json::{Value, json};
+use store::context::Context;
 
 const DEPLOYMENTS: &str = "deployments.apps";
 const SETS: &str = "replicasets.apps";
@@ -71,7 +72,7 @@ fn a_rolling_update_keeps_its_bounds_and_can_be_undone() {
     set_image(&mut cluster, "web", "two");
     // Step by step: never more than 5 pods wanted, never fewer than 3 ready.
     for _ in 0..40 {
-        cluster.settle_deciders();
+        cluster.run_controllers();
         let wanted: i64 = cluster.list(SETS, "default").iter().filter_map(|set| set["spec"]["replicas"].as_i64()).sum();
         assert!(wanted <= 5, "{wanted} wanted");
         let ready = cluster.active("default").iter().filter(|pod| condition(pod, "Ready").0 == "True").count();
@@ -99,14 +100,14 @@ fn a_rolling_update_keeps_its_bounds_and_can_be_undone() {
 }
 
 #[test]
-fn recreate_waits_until_the_old_pods_are_gone() {
+fn recreate_waits_until_the_old_pods_are_deleted() {
     let mut cluster = Cluster::new(1);
     let mut value = deployment("web", 2);
     value["spec"]["strategy"] = json!({"type": "Recreate"});
     cluster.create(DEPLOYMENTS, value);
     cluster.settle();
     set_image(&mut cluster, "web", "two");
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert!(cluster.list("pods", "default").iter().all(|pod| image(pod) == "one"), "old pods are still stopping");
     assert_eq!(cluster.list("pods", "default").len(), 2);
     cluster.settle();
@@ -180,14 +181,14 @@ fn a_replica_set_adopts_what_matches_and_releases_what_does_not() {
     assert_eq!(cluster.active("default").len(), 2);
     let early = cluster.get("pods", "default", "early").expect("it was adopted, not replaced");
     assert_eq!(early["metadata"]["ownerReferences"][0]["name"], "web");
-    // A pod that loses its label is let go and replaced, by a younger one.
+    // A pod that loses its label is released and replaced.
     cluster.advance(60);
     cluster.update("pods", "default", "early", |value| value["metadata"]["labels"] = json!({"app": "other"}));
     cluster.settle();
     let early = cluster.get("pods", "default", "early").expect("it was let go, not deleted");
     assert!(early["metadata"]["ownerReferences"].is_null());
     assert_eq!(cluster.active("default").len(), 3);
-    // It comes back, and one is too many: the ready ones are equal, the youngest goes.
+    // The pod is adopted again. All pods are ready, so the youngest is deleted.
     cluster.update("pods", "default", "early", |value| value["metadata"]["labels"] = json!({"app": "web"}));
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 2);
@@ -253,10 +254,14 @@ fn pods_that_serve_least_go_first() {
     cluster.update("pods", "default", &names[2], |value| {
         value["metadata"]["annotations"] = json!({"controller.kubernetes.io/pod-deletion-cost": "-5"});
     });
-    for gone in [1, 2] {
-        cluster.update(SETS, "default", "web", |value| value["spec"]["replicas"] = (3 - gone).into());
+    for deleted in [1, 2] {
+        cluster.update(SETS, "default", "web", |value| value["spec"]["replicas"] = (3 - deleted).into());
         cluster.settle();
-        assert!(cluster.get("pods", "default", &names[gone]).is_none(), "{} goes as number {gone}", names[gone]);
+        assert!(
+            cluster.get("pods", "default", &names[deleted]).is_none(),
+            "{} goes as number {deleted}",
+            names[deleted]
+        );
     }
 }
 
@@ -277,7 +282,7 @@ fn a_large_set_is_made_in_few_commands() {
     let mut cluster = Cluster::new(3);
     cluster.create(SETS, replica_set("web", 1_200));
     let before = cluster.view().index();
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert_eq!(cluster.active("default").len(), 1_200);
     assert!(cluster.view().index() - before < 12, "{} entries", cluster.view().index() - before);
 }
@@ -297,11 +302,11 @@ fn no_command_is_larger_than_the_log_takes() {
         };
         writes.iter().map(body).sum()
     };
-    // Its pods run, so each is written once more with the time of its end.
+    // The pods are running, so deleting one rewrites it with a `deletionTimestamp`.
     let (view, now) = (cluster.view(), cluster.now);
     let decide = |name: &str, key: &api::object::key::Key, view: &store::view::View| {
         let controller = cluster::all().iter().find(|controller| controller.name == name).expect("a controller");
-        (controller.decide)(view, key, now)
+        (controller.decide)(Context { view, now }, key)
     };
     assert!(
         decide("replica_set", &api::object::key::Key::new("replicasets.apps", "default", "large"), &view)
@@ -322,11 +327,11 @@ fn no_command_is_larger_than_the_log_takes() {
     assert!(cluster.active("default").is_empty());
 }
 
-/// What `controller` writes to the object in one decision on the present view; the object as it is, if nothing.
+/// Returns the ReplicaSet `written` as one decision of `controller` would leave it.
 fn decided(cluster: &Cluster, controller: &str, resource: &str, name: &str, written: &str) -> Value {
     let controller = cluster::all().iter().find(|found| found.name == controller).expect("a controller");
     let key = api::object::key::Key::new(resource, "default", name);
-    let decision = (controller.decide)(&cluster.view(), &key, cluster.now);
+    let decision = (controller.decide)(Context { view: &cluster.view(), now: cluster.now }, &key);
     let writes = decision.drafts.iter().flat_map(|draft| &draft.writes);
     let put = writes.filter(|write| &*write.key.name == written && &*write.key.resource == SETS);
     let body = put.filter_map(|write| match &write.change {
@@ -353,11 +358,11 @@ fn a_rollout_does_not_rely_on_pods_that_are_about_to_go() {
     cluster.settle();
     let old = cluster.list(SETS, "default")[0]["metadata"]["name"].as_str().expect("a name").to_owned();
     set_image(&mut cluster, "web", "two");
-    cluster.settle_deciders();
+    cluster.run_controllers();
     let sets = cluster.list(SETS, "default");
     let mut names = sets.iter().filter_map(|set| set["metadata"]["name"].as_str());
     let new = names.find(|name| *name != old).expect("a second set").to_owned();
-    // The new set was lowered, and its status still counts what it had.
+    // The new set was scaled down, but its status still has the old counts.
     cluster.update(SETS, "default", &new, |set| {
         set["spec"]["replicas"] = 0.into();
         set["status"]["availableReplicas"] = 2.into();

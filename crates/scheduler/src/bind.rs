@@ -1,9 +1,7 @@
-//! What a placement writes: the pod bound, or why it is not, and the Kubernetes Event that says so.
-use crate::bodies::body;
+//! Builds the writes for a scheduling result: the binding or the `Unschedulable` condition, and the Kubernetes Event.
 use crate::cluster::SCHEDULER_NAME;
 use crate::limits::MESSAGE_MILLIS;
-use crate::pod::PodInfo;
-use crate::spec::{list, text};
+use crate::pod::{PodInfo, list, text};
 use api::admission::pod_topology_labels;
 use api::command::{Change, Condition, Write};
 use api::event_recorder::KubernetesEvent;
@@ -13,7 +11,7 @@ use api::revision::Millis;
 use serde_json::{Value, json};
 use store::view::View;
 
-/// Binds `pod` to `node`, if nobody has written the pod since.
+/// Binds `pod` to `node`, on the condition that the pod has not changed.
 pub(crate) fn bind(view: &View, pod: &PodInfo, node: &str, now: Millis) -> Vec<Write> {
     let mut value = pod.value.clone();
     value["spec"]["nodeName"] = node.into();
@@ -32,9 +30,14 @@ pub(crate) fn bind(view: &View, pod: &PodInfo, node: &str, now: Millis) -> Vec<W
     [bound].into_iter().chain(report_write(view, &value, report, now)).collect()
 }
 
-/// Says why `pod` fits nowhere. When only the counts in the text have changed, it is said again no sooner than after a while:
-/// then the second value is when.
-pub(crate) fn refuse(view: &View, pod: &PodInfo, message: &str, now: Millis) -> (Vec<Write>, Option<Millis>) {
+/// Marks `pod` as unschedulable. If only the numbers in the message changed, the write is delayed, and the second
+/// result is the time to retry.
+pub(crate) fn mark_unschedulable(
+    view: &View,
+    pod: &PodInfo,
+    message: &str,
+    now: Millis,
+) -> (Vec<Write>, Option<Millis>) {
     let old =
         list(&pod.value["status"], "conditions").iter().find(|condition| text(condition, "type") == "PodScheduled");
     let standing = old.filter(|old| text(old, "status") == "False" && text(old, "reason") == "Unschedulable");
@@ -45,7 +48,7 @@ pub(crate) fn refuse(view: &View, pod: &PodInfo, message: &str, now: Millis) -> 
         }
         let probed = Millis::parse(text(standing, "lastProbeTime")).unwrap_or(Millis(0));
         let due = Millis(probed.0.saturating_add(MESSAGE_MILLIS));
-        if words(text(standing, "message")) == words(message) && due > now {
+        if without_digits(text(standing, "message")) == without_digits(message) && due > now {
             return (Vec::new(), Some(due));
         }
         text(standing, "lastTransitionTime").clone_into(&mut since);
@@ -59,8 +62,7 @@ pub(crate) fn refuse(view: &View, pod: &PodInfo, message: &str, now: Millis) -> 
     ([said].into_iter().chain(report_write(view, &value, report, now)).collect(), None)
 }
 
-/// The text without its numbers.
-fn words(message: &str) -> String {
+fn without_digits(message: &str) -> String {
     message.chars().filter(|letter| !letter.is_ascii_digit()).collect()
 }
 
@@ -76,18 +78,18 @@ fn put_condition(pod: &mut Value, mut condition: Value) {
 }
 
 fn write(pod: &PodInfo, value: &Value) -> Option<Write> {
-    let change = Change::Put(body("pods", value)?);
+    let change = Change::Put(api::kinds::body("pods", value).ok()?);
     let blind = injected(Bug::BindsBlindly);
     let condition = if blind { Condition::Exists } else { Condition::Revision(pod.object.revision) };
     Some(Write { key: pod.object.key.clone(), condition, change })
 }
 
-/// The Event, unless the namespace takes no new objects.
+/// Creates or updates the Event, unless the namespace is missing or terminating.
 fn report_write(view: &View, about: &Value, report: KubernetesEvent<'_>, now: Millis) -> Option<Write> {
     let key = report.key(about);
     view.get("namespaces", "", &key.namespace).filter(|namespace| namespace.facet.deleting.is_none())?;
     let old = view.get_key(&key);
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let value = report.value(about, old.map(AsRef::as_ref), now);
-    Some(Write { key, condition, change: Change::Put(body("events", &value)?) })
+    Some(Write { key, condition, change: Change::Put(api::kinds::body("events", &value).ok()?) })
 }

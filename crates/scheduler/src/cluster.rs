@@ -1,10 +1,10 @@
-//! The nodes and what stands on them: a fold of the view's events that must always equal its rebuild from the view.
-//! It knows nothing of filters or scores.
-use crate::spec::{HostPort, host_ports, mentions};
-use crate::terms::{Term, anti_affinity};
+//! The scheduler's cache: the nodes, the pods on each node, and the pending pods. It always equals a rebuild from the
+//! view.
+use crate::limits::SCORE_MAX;
+use crate::pod::{AffinityTerm, anti_affinity, mentions};
 use api::object::Object;
 use api::object::key::Key;
-use api::scheduling::{Taint, taints};
+use api::scheduling::{HostPort, Taint, host_ports, taints};
 use api::watch_event::{EventType, WatchEvent};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use store::view::View;
 
 /// Amounts by resource name, in thousandths.
 pub(crate) type Amounts = BTreeMap<Box<str>, i64>;
-/// Sums of amounts. One amount may already be as large as 64 bits hold.
+/// Sums of amounts. They need 128 bits, because one amount can fill 64 bits.
 pub(crate) type Sums = BTreeMap<Box<str>, i128>;
 
-/// Everything placement reads. Equal views give equal clusters, however they were reached.
+/// The nodes and pods of a view, indexed for scheduling. Equal views give equal values, regardless of earlier views.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
     pub(crate) nodes: BTreeMap<Arc<str>, Node>,
@@ -23,21 +23,21 @@ pub struct Cluster {
     known: BTreeMap<Key, Arc<Object>>,
     /// Pods that wait for this scheduler.
     pub(crate) pending: BTreeSet<Key>,
-    /// Pods on nodes that refuse company by required anti-affinity, and their node.
-    pub(crate) refusing: BTreeMap<Key, Arc<str>>,
+    /// Bound pods with required anti-affinity, and their nodes.
+    pub(crate) with_anti_affinity: BTreeMap<Key, Arc<str>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Node {
-    /// `None`: pods name this node, but it is not there.
-    pub(crate) has: Option<NodeInfo>,
+    /// `None` if pods are bound to this node but the Node object is missing.
+    pub(crate) info: Option<NodeInfo>,
     pub(crate) used: Sums,
     pub(crate) pods: BTreeMap<Key, PlacedPod>,
-    /// Pods by the uid of their controller.
+    /// The number of pods for each controller uid.
     pub(crate) owners: BTreeMap<u128, i64>,
 }
 
-/// What the node's own object says.
+/// The fields of a Node object that the scheduler uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeInfo {
     pub(crate) object: Arc<Object>,
@@ -51,13 +51,13 @@ pub(crate) struct NodeInfo {
 pub(crate) struct PlacedPod {
     pub(crate) object: Arc<Object>,
     pub(crate) ports: Vec<HostPort>,
-    pub(crate) refuses: Vec<Term>,
+    pub(crate) anti_affinity: Vec<AffinityTerm>,
 }
 
 impl Node {
     pub(crate) fn free(&self, resource: &str) -> i128 {
-        let has = self.has.as_ref().and_then(|has| has.amounts.get(resource)).copied().unwrap_or(0);
-        i128::from(has) - self.used.get(resource).copied().unwrap_or(0)
+        let info = self.info.as_ref().and_then(|info| info.amounts.get(resource)).copied().unwrap_or(0);
+        i128::from(info) - self.used.get(resource).copied().unwrap_or(0)
     }
 }
 
@@ -82,28 +82,28 @@ impl PlacedPod {
     fn read(object: &Arc<Object>) -> Self {
         let rare = ["\"hostPort\":", "\"podAntiAffinity\":"].map(|member| mentions(object, member));
         let value = if rare.contains(&true) { object.value() } else { serde_json::Value::Null };
-        let refuses = anti_affinity(&value, &object.key.namespace);
-        Self { object: object.clone(), ports: host_ports(&value), refuses }
+        let anti_affinity = anti_affinity(&value, &object.key.namespace);
+        Self { object: object.clone(), ports: host_ports(&value), anti_affinity }
     }
 }
 
-/// The scheduler's own name, as pods name it.
+/// The value of `spec.schedulerName` that selects this scheduler.
 pub const SCHEDULER_NAME: &str = "default-scheduler";
 
-/// Whether the pod takes part of a node; one that finished gives it back.
-fn takes_room(pod: &Object) -> bool {
+/// A finished pod no longer uses its node's resources.
+fn uses_resources(pod: &Object) -> bool {
     !matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"))
 }
 
 /// Whether the pod waits for this scheduler.
-pub(crate) fn waits(pod: &Object) -> bool {
+pub(crate) fn is_pending(pod: &Object) -> bool {
     let mine = pod.facet.field("spec.schedulerName").is_none_or(|name| name.is_empty() || name == SCHEDULER_NAME);
     let unbound = pod.facet.field("spec.nodeName").is_none_or(str::is_empty);
-    mine && unbound && pod.facet.deleting.is_none() && takes_room(pod) && !mentions(pod, "\"schedulingGates\":[{")
+    mine && unbound && pod.facet.deleting.is_none() && uses_resources(pod) && !mentions(pod, "\"schedulingGates\":[{")
 }
 
 impl Cluster {
-    /// From nothing: O(pods + nodes).
+    /// Builds the cache from scratch in O(pods + nodes).
     #[must_use]
     pub fn rebuild(view: &View) -> Self {
         let mut cluster = Self::default();
@@ -116,9 +116,10 @@ impl Cluster {
         cluster
     }
 
-    /// Brings it from whatever view it was at to `view`: O(objects) comparisons of pointers, and work for what changed only.
-    pub fn follow(&mut self, view: &View) {
-        let known = self.nodes.values().filter_map(|node| node.has.as_ref()).map(|has| &has.object);
+    /// Updates the cache from any earlier content to `view`. It compares one pointer for each object, and decodes only
+    /// changed objects.
+    pub fn update(&mut self, view: &View) {
+        let known = self.nodes.values().filter_map(|node| node.info.as_ref()).map(|info| &info.object);
         let (put, drop) = differences(known, view.list("nodes", None));
         drop.iter().for_each(|node| self.drop_node(&node.key.name));
         put.iter().for_each(|node| self.put_node(node));
@@ -127,8 +128,8 @@ impl Cluster {
         put.iter().for_each(|pod| self.put_pod(pod));
     }
 
-    /// Takes in one event; they must come in order and without a gap.
-    pub fn fold(&mut self, event: &WatchEvent) {
+    /// Applies one watch event. Events must arrive in order and without gaps.
+    pub fn apply_event(&mut self, event: &WatchEvent) {
         match &*event.object.key.resource {
             "nodes" if event.act == EventType::Deleted => self.drop_node(&event.object.key.name),
             "nodes" => self.put_node(&event.object),
@@ -145,33 +146,33 @@ impl Cluster {
     }
 
     fn put_node(&mut self, object: &Arc<Object>) {
-        self.nodes.entry(object.key.name.clone()).or_default().has = Some(NodeInfo::read(object));
+        self.nodes.entry(object.key.name.clone()).or_default().info = Some(NodeInfo::read(object));
     }
 
     fn drop_node(&mut self, name: &Arc<str>) {
         if let Some(node) = self.nodes.get_mut(name) {
-            node.has = None;
+            node.info = None;
         }
-        self.sweep(name);
+        self.remove_if_unused(name);
     }
 
     fn put_pod(&mut self, pod: &Arc<Object>) {
         self.known.insert(pod.key.clone(), pod.clone());
-        if waits(pod) {
+        if is_pending(pod) {
             self.pending.insert(pod.key.clone());
         }
         if let Some(node) = pod.facet.field("spec.nodeName").filter(|name| !name.is_empty())
-            && takes_room(pod)
+            && uses_resources(pod)
         {
-            self.place(&node.into(), pod);
+            self.add_to_node(&node.into(), pod);
         }
     }
 
-    /// Counts `pod` as standing on `node`: because it does, or because this decision puts it there.
-    pub(crate) fn place(&mut self, node: &Arc<str>, pod: &Arc<Object>) {
+    /// Adds a bound or assumed pod to `node`.
+    pub(crate) fn add_to_node(&mut self, node: &Arc<str>, pod: &Arc<Object>) {
         let placed = PlacedPod::read(pod);
-        if !placed.refuses.is_empty() {
-            self.refusing.insert(pod.key.clone(), node.clone());
+        if !placed.anti_affinity.is_empty() {
+            self.with_anti_affinity.insert(pod.key.clone(), node.clone());
         }
         let node = self.nodes.entry(node.clone()).or_default();
         for (resource, amount) in requests(pod) {
@@ -187,12 +188,12 @@ impl Cluster {
         self.known.remove(&pod.key);
         self.pending.remove(&pod.key);
         if let Some(name) = pod.facet.field("spec.nodeName") {
-            self.unplace(&name.into(), pod);
+            self.remove_from_node(&name.into(), pod);
         }
     }
 
-    pub(crate) fn unplace(&mut self, name: &Arc<str>, pod: &Object) {
-        self.refusing.remove(&pod.key);
+    pub(crate) fn remove_from_node(&mut self, name: &Arc<str>, pod: &Object) {
+        self.with_anti_affinity.remove(&pod.key);
         let Some(node) = self.nodes.get_mut(name) else { return };
         if node.pods.remove(&pod.key).is_none() {
             return;
@@ -213,18 +214,19 @@ impl Cluster {
                 node.owners.remove(&owner.uid);
             }
         }
-        self.sweep(name);
+        self.remove_if_unused(name);
     }
 
-    /// Forgets a node that is neither there nor named by a pod.
-    fn sweep(&mut self, name: &Arc<str>) {
-        if self.nodes.get(name).is_some_and(|node| node.has.is_none() && node.pods.is_empty()) {
+    /// Removes the entry of a node that has neither a Node object nor pods.
+    fn remove_if_unused(&mut self, name: &Arc<str>) {
+        if self.nodes.get(name).is_some_and(|node| node.info.is_none() && node.pods.is_empty()) {
             self.nodes.remove(name);
         }
     }
 }
 
-/// What must be put and what dropped first to come from `old` to `new`; both are ordered by key. A changed object is in both.
+/// Returns the objects to add and to remove to get from `old` to `new`, both sorted by key. A changed object is in both
+/// results, so remove first.
 fn differences<'a>(
     old: impl Iterator<Item = &'a Arc<Object>>,
     new: impl Iterator<Item = &'a Arc<Object>>,
@@ -232,7 +234,7 @@ fn differences<'a>(
     let (mut old, mut new) = (old.peekable(), new.peekable());
     let (mut put, mut drop) = (Vec::new(), Vec::new());
     loop {
-        // An old object is compared by where it lies: it is held here, so no other can lie there.
+        // Comparing pointers is safe: the cache keeps the old object alive, so its address cannot be reused.
         let (left, right) = match (old.peek(), new.peek()) {
             (None, None) => return (put, drop),
             (Some(_), None) => (true, false),
@@ -249,8 +251,26 @@ fn differences<'a>(
     }
 }
 
-/// What the pod asks of a node, in thousandths, itself counted among `pods`; nothing of amount 0.
+/// Returns the pod's non-zero requests in thousandths, including one unit of the resource `pods`.
 pub(crate) fn requests(pod: &Object) -> impl Iterator<Item = (&str, i64)> {
     let named = pod.facet.amounts.iter().map(|(resource, amount)| (&**resource, *amount));
     named.filter(|(resource, amount)| *resource != "pods" && *amount > 0).chain([("pods", 1_000)])
+}
+
+/// A node that passed all filters.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Candidate<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) info: &'a NodeInfo,
+}
+
+/// Normalizes values so that the highest scores 100.
+pub(crate) fn more_is_better(raw: &[i64]) -> Vec<i64> {
+    let most = raw.iter().copied().max().unwrap_or(0);
+    raw.iter().map(|amount| if most > 0 { amount * SCORE_MAX / most } else { 0 }).collect()
+}
+
+/// Normalizes values so that zero scores 100 and the highest scores 0.
+pub(crate) fn fewer_is_better(raw: &[i64]) -> Vec<i64> {
+    more_is_better(raw).into_iter().map(|score| SCORE_MAX - score).collect()
 }

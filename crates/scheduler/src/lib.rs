@@ -1,69 +1,57 @@
-//! Which node for which pod. Pure: no clock, no random, no I/O; equal views give equal placements, for ever.
+//! The scheduler: binds pending pods to nodes (upstream: kube-scheduler). It is pure: equal contexts give equal
+//! decisions.
 //!
-//! All waiting pods are decided together, under the one key `KEY`: at most one such decision is in flight, and each pod it places is
-//! counted before the next is looked at, so no node is overbooked by this scheduler. Every pod is a draft (an atomic command)
-//! of its own under the pod's revision: a pod that somebody wrote meanwhile is refused alone and decided again, the others stay;
-//! a refused draft only leaves room. What must not be, together with what this decision places, is therefore reckoned against everything
-//! placed so far (room, ports, anti-affinity, spreading); what must be (required affinity) only against what the view holds.
+//! All pending pods share one key, so at most one decision is in flight. Each scheduled pod is assumed on its node
+//! before the next pod is considered, so the scheduler never overcommits a node.
+//!
+//! Each binding is a separate command, conditional on the pod's revision, and can fail alone. Therefore resources,
+//! ports, anti-affinity and spreading count assumed pods, while required affinity counts only pods that are bound in
+//! the view.
 mod bind;
-mod bodies;
-mod candidate;
-mod claims;
 pub mod cluster;
-mod company;
-mod filter;
 pub mod limits;
-mod memo;
+mod plugins;
 mod pod;
 mod queue;
 mod schedule_one;
-mod score;
-mod spec;
-mod terms;
 mod topology;
 
 use api::decision::Decision;
 use api::object::key::Key;
-use api::revision::Millis;
 use api::watch_event::WatchEvent;
 use cluster::Cluster;
-use store::view::View;
+use store::context::Context;
 
-/// The decider's name.
-pub const NAME: &str = "scheduler";
+/// The scheduler's name in the log.
+pub const NAME: &str = "kube-scheduler";
 
-/// The one key: all waiting pods.
+/// The single key, which covers all pending pods.
 #[must_use]
 pub fn key() -> Key {
     Key::new("pods", "", "")
 }
 
-/// Whether the event may let a pod be placed: a pod waits, one made room or lets another stay near it, a node or a claim changed.
+/// Returns the key if the event can make a pod schedulable.
 #[must_use]
-pub fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
+pub fn keys(event: &WatchEvent) -> Vec<Key> {
     let matters = match &*event.object.key.resource {
-        "pods" => queue::matters(event),
+        "pods" => queue::affects_scheduling(event),
         "nodes" | "persistentvolumeclaims" => true,
         _ => false,
     };
     if matters { vec![key()] } else { Vec::new() }
 }
 
-/// What a new leader starts with.
+/// Schedules the pending pods in O(pending pods x nodes).
+///
+/// `cache` may be empty, or come from any view of any cluster. It never affects the decision; it only saves decoding
+/// unchanged objects. Afterwards it matches the context's view.
 #[must_use]
-pub fn all(_view: &View) -> Vec<Key> {
-    vec![key()]
-}
-
-/// Places the waiting pods, from the view alone; `key` is always `key()`. What it remembers of the last view only makes it faster:
-/// O(objects) comparisons of pointers before the first pod, not O(objects) decoded.
-#[must_use]
-pub fn decide(view: &View, _key: &Key, now: Millis) -> Decision {
-    memo::with(view, |cluster| decide_with(cluster, view, now))
-}
-
-/// The same with a cluster that was folded up to `view`; it is left as it was. O(waiting pods x nodes).
-#[must_use]
-pub fn decide_with(cluster: &mut Cluster, view: &View, now: Millis) -> Decision {
-    queue::decide(cluster, view, now)
+pub fn decide(Context { view, now, .. }: Context<'_>, cache: &mut Cluster) -> Decision {
+    // A panic must leave the cache empty, not half updated.
+    let mut cluster = std::mem::take(cache);
+    cluster.update(view);
+    let decision = queue::decide(&mut cluster, view, now);
+    *cache = cluster;
+    decision
 }

@@ -1,8 +1,8 @@
-//! Every limit of what the scheduler decides at once.
+//! Limits and scoring constants of the scheduler.
 
-/// Commands in one decision; the next decision goes on with the rest of the queue.
-pub const DRAFTS_MAX: usize = 512;
-/// Nodes named in an explanation by refusal, and by score.
+/// Commands in one decision. The next decision continues with the rest of the queue.
+pub const COMMANDS_MAX: usize = 512;
+/// Nodes that a command's note lists for each filter failure, and among the best scores.
 pub const EXPLAINED_NODES: usize = 5;
 /// Milliseconds before a pod's message is written again when only its counts have changed.
 pub const MESSAGE_MILLIS: u64 = 10_000;

@@ -1,4 +1,4 @@
-//! Scenarios of placement: who goes where, who goes nowhere and in which words, and that nothing is ever overbooked.
+//! Tests of the scheduler: selected nodes, failure messages, node capacity and the cache.
 use api::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
 use api::decision::Decision;
 use api::object::key::Key;
@@ -10,12 +10,13 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::apply::apply;
+use store::context::Context;
 use store::state::State;
 use store::view::View;
 
-/// A state, and a cluster folded from its events.
+/// A store, and two caches that follow it by events and by views.
 #[derive(Default)]
-struct World {
+struct TestCluster {
     state: State,
     folded: Cluster,
     followed: Cluster,
@@ -23,7 +24,7 @@ struct World {
     commands: u128,
 }
 
-impl World {
+impl TestCluster {
     fn new() -> Self {
         let mut world = Self { now: 1_800_000_000_000, ..Self::default() };
         world.put("namespaces", json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}));
@@ -49,7 +50,7 @@ impl World {
         let entry = Entry { time: Millis(self.now), epoch: 1, commands: vec![command] };
         let mut applied = apply(&mut self.state, index, &entry);
         for event in &applied.events {
-            self.folded.fold(event);
+            self.folded.apply_event(event);
         }
         (applied.outcomes.pop().expect("one outcome for one command"), applied.events)
     }
@@ -72,12 +73,12 @@ impl World {
     fn decide(&mut self) -> Decision {
         let view = self.view();
         assert_eq!(self.folded, Cluster::rebuild(&view), "the fold is not its rebuild");
-        let decision = scheduler::decide(&view, &scheduler::key(), Millis(self.now));
+        let context = Context { view: &view, now: Millis(self.now) };
+        let decision = scheduler::decide(context, &mut self.followed);
         let before = self.folded.clone();
-        assert_eq!(scheduler::decide_with(&mut Cluster::rebuild(&view), &view, Millis(self.now)), decision);
-        self.followed.follow(&view);
+        assert_eq!(scheduler::decide(context, &mut Cluster::rebuild(&view)), decision);
         assert_eq!(self.followed, before, "what followed the view is not its rebuild");
-        assert_eq!(scheduler::decide_with(&mut self.folded, &view, Millis(self.now)), decision);
+        assert_eq!(scheduler::decide(context, &mut self.folded), decision);
         assert_eq!(self.folded, before, "a decision leaves its cluster as it was");
         decision
     }
@@ -106,7 +107,7 @@ impl World {
         self.pod(name)["spec"]["nodeName"].as_str().unwrap_or("").to_owned()
     }
 
-    /// What the pod's condition PodScheduled says, if it is False.
+    /// Returns the message of the condition `PodScheduled`, if it is false.
     fn refusal(&self, name: &str) -> String {
         let pod = self.pod(name);
         let condition = pod["status"]["conditions"].as_array().into_iter().flatten();
@@ -134,7 +135,7 @@ fn pod(name: &str, cpu: &str) -> Value {
         "status": {"phase": "Pending"}})
 }
 
-/// The pod, asking for as much memory as can be counted.
+/// Gives the pod the largest memory request that can be represented.
 fn large(pod: Value) -> Value {
     let container = json!([{"name": "c", "image": "i", "resources": {"requests": {"cpu": "1m", "memory": "10Pi"}}}]);
     with(pod, &["spec", "containers"], container)
@@ -150,8 +151,8 @@ fn with(mut value: Value, pointer: &[&str], new: Value) -> Value {
 }
 
 #[test]
-fn a_pod_goes_where_there_is_most_room_and_is_told_so() {
-    let mut world = World::new();
+fn a_pod_is_bound_to_the_emptiest_node_with_an_event() {
+    let mut world = TestCluster::new();
     world.put("nodes", node("small", "1"));
     world.put("nodes", node("large", "8"));
     world.put("pods", with(pod("a", "500m"), &["metadata", "generation"], json!(2)));
@@ -165,9 +166,39 @@ fn a_pod_goes_where_there_is_most_room_and_is_told_so() {
     assert_eq!(events[0]["message"], "Successfully assigned default/a to large");
 }
 
+/// Both clusters use the same names at the same revisions, so a cache cannot tell their objects apart by those.
+#[test]
+fn warm_empty_and_foreign_caches_give_the_same_decision() {
+    let build = |large: &str, occupied: &str| {
+        let mut world = TestCluster::new();
+        for name in ["a", "b", "c"] {
+            world.put("nodes", node(name, if name == large || name == occupied { "4" } else { "1" }));
+        }
+        world.put("pods", with(pod("bound", "3"), &["spec", "nodeName"], json!(occupied)));
+        world.put("pods", pod("first", "2"));
+        world
+    };
+    let (mut ours, mut other) = (build("a", "b"), build("c", "a"));
+    let (mut warm, mut foreign) = (Cluster::default(), Cluster::default());
+    let decide = |world: &TestCluster, cache: &mut Cluster| scheduler::decide(Context::of(&world.view()), cache);
+    other.put("nodes", node("extra", "1"));
+    // These bindings are never applied, so the caches must not keep their assumed pods.
+    assert_ne!(decide(&ours, &mut warm), decide(&other, &mut foreign));
+
+    ours.put("pods", pod("second", "2"));
+    ours.put("pods", pod("third", "2"));
+    let expected = decide(&ours, &mut Cluster::default());
+    for mut cache in [warm, foreign] {
+        assert_eq!(decide(&ours, &mut cache), expected);
+        assert_eq!(cache, Cluster::rebuild(&ours.view()));
+    }
+    ours.settle();
+    assert_eq!(["first", "second", "third"].map(|name| ours.node_of(name)), ["a", "a", ""]);
+}
+
 #[test]
 fn one_decision_counts_what_it_places() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     for name in ["n1", "n2", "n3"] {
         world.put("nodes", node(name, "1"));
     }
@@ -182,7 +213,7 @@ fn one_decision_counts_what_it_places() {
     assert_eq!(by_node.remove(""), Some(1));
     assert_eq!(by_node.into_values().collect::<Vec<_>>(), [2, 2, 2]);
     assert_eq!(world.refusal("p6"), "0/3 nodes are available: 3 Insufficient cpu.");
-    // Room comes back when a pod finishes, or goes.
+    // A finished or deleted pod frees its resources.
     let done = with(world.pod("p0"), &["status", "phase"], json!("Succeeded"));
     world.put("pods", done);
     world.settle();
@@ -190,8 +221,8 @@ fn one_decision_counts_what_it_places() {
 }
 
 #[test]
-fn refusals_are_told_in_kubernetes_words() {
-    let mut world = World::new();
+fn refusals_are_reported_in_kubernetes_words() {
+    let mut world = TestCluster::new();
     world.put("pods", pod("early", "1"));
     world.settle();
     assert_eq!(world.refusal("early"), "no nodes available to schedule pods");
@@ -214,13 +245,13 @@ fn refusals_are_told_in_kubernetes_words() {
     );
     let events: Vec<Value> = world.view().list("events", None).map(|event| event.value()).collect();
     assert!(events.iter().all(|event| event["reason"] == "FailedScheduling" && event["type"] == "Warning"));
-    // It has been said: nothing is written until something changes.
+    // The message is not written again until something changes.
     assert!(world.decide().drafts.is_empty());
 }
 
 #[test]
-fn a_changed_count_alone_is_told_again_only_after_a_while() {
-    let mut world = World::new();
+fn a_changed_count_alone_is_reported_again_only_after_a_while() {
+    let mut world = TestCluster::new();
     world.put("nodes", node("n1", "100m"));
     world.put("pods", pod("big", "1"));
     world.settle();
@@ -234,7 +265,7 @@ fn a_changed_count_alone_is_told_again_only_after_a_while() {
 
 #[test]
 fn pods_of_others_are_left_alone() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("pods", with(pod("theirs", "1"), &["spec", "schedulerName"], json!("another")));
     world.put("pods", with(pod("gated", "1"), &["spec", "schedulingGates"], json!([{"name": "g"}])));
@@ -246,7 +277,7 @@ fn pods_of_others_are_left_alone() {
 
 #[test]
 fn the_highest_priority_goes_first() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     world.put("nodes", node("n1", "1"));
     world.put("pods", pod("first", "800m"));
     world.put("pods", with(pod("important", "800m"), &["spec", "priority"], json!(1_000)));
@@ -256,7 +287,7 @@ fn the_highest_priority_goes_first() {
 
 #[test]
 fn a_host_port_can_be_had_once_a_node() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("nodes", node("n2", "4"));
     for name in ["a", "b", "c"] {
@@ -279,7 +310,7 @@ fn a_host_port_can_be_had_once_a_node() {
 
 #[test]
 fn a_spread_constraint_keeps_the_zones_even() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     for (name, zone) in [("a1", "a"), ("a2", "a"), ("b1", "b")] {
         world.put("nodes", zoned(name, zone));
     }
@@ -294,7 +325,7 @@ fn a_spread_constraint_keeps_the_zones_even() {
     world.settle();
     let zone_b = (0..6).filter(|number| world.node_of(&format!("p{number}")) == "b1").count();
     assert_eq!(zone_b, 3);
-    // Zone b is closed: after one more in zone a there is no lawful place.
+    // Zone b is cordoned. After one more pod in zone a, no node satisfies the constraint.
     world.put("nodes", with(zoned("b1", "b"), &["spec", "unschedulable"], json!(true)));
     for name in ["x", "y"] {
         world.put("pods", with(pod(name, "10m"), &["spec", "topologySpreadConstraints"], constraint.clone()));
@@ -306,21 +337,21 @@ fn a_spread_constraint_keeps_the_zones_even() {
     );
 }
 
-fn company(kind: &str, topology: &str) -> Value {
+fn required_term(kind: &str, topology: &str) -> Value {
     json!({kind: {"requiredDuringSchedulingIgnoredDuringExecution":
         [{"topologyKey": topology, "labelSelector": {"matchLabels": {"app": "web"}}}]}})
 }
 
 #[test]
-fn those_who_refuse_company_stand_alone() {
-    let mut world = World::new();
+fn anti_affinity_separates_pods() {
+    let mut world = TestCluster::new();
     for name in ["n1", "n2"] {
         world.put("nodes", node(name, "4"));
     }
     for name in ["a", "b", "c"] {
         world.put(
             "pods",
-            with(pod(name, "1"), &["spec", "affinity"], company("podAntiAffinity", "kubernetes.io/hostname")),
+            with(pod(name, "1"), &["spec", "affinity"], required_term("podAntiAffinity", "kubernetes.io/hostname")),
         );
     }
     world.settle();
@@ -335,22 +366,22 @@ fn those_who_refuse_company_stand_alone() {
 }
 
 #[test]
-fn those_who_want_company_stand_together() {
-    let mut world = World::new();
+fn affinity_keeps_pods_together() {
+    let mut world = TestCluster::new();
     for (name, zone) in [("a1", "a"), ("b1", "b"), ("b2", "b")] {
         world.put("nodes", zoned(name, zone));
     }
     for number in 0..4 {
-        let affinity = company("podAffinity", "topology.kubernetes.io/zone");
+        let affinity = required_term("podAffinity", "topology.kubernetes.io/zone");
         world.put("pods", with(pod(&format!("p{number}"), "1"), &["spec", "affinity"], affinity));
     }
     world.settle();
-    let zone = |world: &World, name: &str| world.node_of(name).chars().next();
+    let zone = |world: &TestCluster, name: &str| world.node_of(name).chars().next();
     let zones: Vec<_> = (0..4).map(|number| zone(&world, &format!("p{number}"))).collect();
     assert!(zones[0].is_some() && zones.iter().all(|zone| *zone == zones[0]), "{zones:?}");
-    // Company that nobody is: not even the first can be placed.
+    // The term matches no pod, not even this one, so the exception for the first pod does not apply.
     let mut lonely =
-        with(pod("lonely", "1"), &["spec", "affinity"], company("podAffinity", "topology.kubernetes.io/zone"));
+        with(pod("lonely", "1"), &["spec", "affinity"], required_term("podAffinity", "topology.kubernetes.io/zone"));
     lonely["spec"]["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0]["labelSelector"] =
         json!({"matchLabels": {"app": "nobody"}});
     world.put("pods", lonely);
@@ -360,7 +391,7 @@ fn those_who_want_company_stand_together() {
 
 #[test]
 fn node_affinity_is_kept_and_preferred() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     for (name, zone) in [("a1", "a"), ("b1", "b"), ("c1", "c")] {
         world.put("nodes", zoned(name, zone));
     }
@@ -375,10 +406,10 @@ fn node_affinity_is_kept_and_preferred() {
     assert!((0..4).all(|number| world.node_of(&format!("p{number}")) == "c1"));
 }
 
-/// What a DaemonSet says of its pods: the node by name, and that a cordon does not keep them away.
+/// A daemon pod selects its node by name and tolerates the cordon.
 #[test]
 fn a_pod_goes_to_the_node_it_names_though_it_is_cordoned() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("nodes", with(node("n2", "4"), &["spec", "unschedulable"], json!(true)));
     let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]});
@@ -394,7 +425,7 @@ fn a_pod_goes_to_the_node_it_names_though_it_is_cordoned() {
 
 #[test]
 fn pods_of_one_owner_spread() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     for name in ["n1", "n2", "n3"] {
         world.put("nodes", node(name, "8"));
     }
@@ -410,7 +441,7 @@ fn pods_of_one_owner_spread() {
 
 #[test]
 fn a_pod_written_meanwhile_is_refused_alone() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("pods", pod("a", "1"));
     world.put("pods", pod("b", "1"));
@@ -426,7 +457,7 @@ fn a_pod_written_meanwhile_is_refused_alone() {
 
 #[test]
 fn events_that_matter_wake_the_scheduler() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("pods", pod("a", "1"));
     world.settle();
@@ -436,8 +467,7 @@ fn events_that_matter_wake_the_scheduler() {
         let body = api::kinds::body("pods", &value).expect("a pod");
         let (_, events) =
             world.submit(vec![Write { key: key.clone(), condition: Condition::Exists, change: Change::Put(body) }]);
-        let view = world.view();
-        events.iter().flat_map(|event| scheduler::keys(event, &view)).count()
+        events.iter().flat_map(|event| scheduler::keys(event)).count()
     };
     let running = with(bound.clone(), &["status", "phase"], json!("Running"));
     assert_eq!(keys_of(running.clone()), 0, "that a pod runs makes no room");
@@ -446,7 +476,7 @@ fn events_that_matter_wake_the_scheduler() {
 
 #[test]
 fn amounts_as_large_as_can_be_are_summed() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     world.put("nodes", with(node("n1", "4"), &["status", "allocatable", "memory"], json!("10Pi")));
     for name in ["a", "b"] {
         world.put("pods", with(large(pod(name, "1")), &["spec", "nodeName"], json!("n1")));
@@ -460,13 +490,13 @@ fn amounts_as_large_as_can_be_are_summed() {
     assert_eq!(world.node_of("c"), "n1");
 }
 
-/// One step of a random life of a cluster.
+/// One random change to the cluster.
 #[derive(Clone, Debug)]
 enum Step {
     Node(u8, u8),
     NoNode(u8),
     Pod(u8, u16, bool),
-    /// Somebody names the node themselves, and nobody asks whether it has room.
+    /// A user sets `spec.nodeName`, which bypasses the capacity check.
     Named(u8, u8),
     NoPod(u8),
     Finish(u8),
@@ -489,13 +519,13 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// Whatever happens, the fold is its rebuild, and no decision overbooks a node that did not shrink under its pods.
+    /// The cache always equals a rebuild, and no decision overcommits a node.
     #[test]
     fn nothing_is_overbooked(steps in proptest::collection::vec(step(), 1..60)) {
-        let mut world = World::new();
+        let mut world = TestCluster::new();
         for step in steps {
             match step {
-                // A node's size never changes while it is there: pods could not help that.
+                // Nodes never shrink here, because the scheduler could not prevent that overcommitment.
                 Step::Node(name, cpu) => {
                     let name = format!("n{name}");
                     if world.view().get("nodes", "", &name).is_none() && world.view().list_by_field("pods", "spec.nodeName", &name).next().is_none() {
@@ -552,7 +582,7 @@ proptest! {
 
 #[test]
 fn a_pod_waits_for_its_claims() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     world.put("nodes", node("n", "8"));
     let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
     world.put("pods", with(pod("a", "1"), &["spec", "volumes"], volumes));
@@ -563,8 +593,8 @@ fn a_pod_waits_for_its_claims() {
     assert_eq!(world.refusal("a"), "0/1 nodes are available: persistentvolumeclaim \"data\" not found.");
     assert!(world.refusal("b").contains("create the persistentvolumeclaim \"b-v\""), "{}", world.refusal("b"));
     let events: Vec<Value> = world.view().list("events", None).map(|event| event.value()).collect();
-    let told = |event: &Value| event["reason"] == "FailedScheduling" && event["message"] == world.refusal("a");
-    assert!(events.iter().any(told), "{events:?}");
+    let recorded = |event: &Value| event["reason"] == "FailedScheduling" && event["message"] == world.refusal("a");
+    assert!(events.iter().any(recorded), "{events:?}");
 
     let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"name": "data", "namespace": "default"}, "spec": {}, "status": {"phase": "Pending"}});
@@ -575,15 +605,15 @@ fn a_pod_waits_for_its_claims() {
     let key = Key::new("persistentvolumeclaims", "default", "data");
     let body = api::kinds::body("persistentvolumeclaims", &bound).expect("a claim");
     let (_, events) = world.submit(vec![Write { key, condition: Condition::Exists, change: Change::Put(body) }]);
-    assert_eq!(scheduler::keys(&events[0], &world.view()), [scheduler::key()], "a claim that is bound is looked at");
+    assert_eq!(scheduler::keys(&events[0]), [scheduler::key()], "a claim that is bound is looked at");
     world.settle();
     assert_eq!(world.node_of("a"), "n");
 }
 
-/// A thousand pods on two hundred nodes in one go: not a benchmark, but quadratic work in the wrong place would show.
+/// Schedules 1,000 pods on 200 nodes. This is no benchmark, but it would expose quadratic work.
 #[test]
 fn many_pods_are_placed_evenly() {
-    let mut world = World::new();
+    let mut world = TestCluster::new();
     for number in 0..200 {
         world.put("nodes", node(&format!("n{number}"), "8"));
     }

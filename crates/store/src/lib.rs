@@ -4,6 +4,7 @@ pub mod apply;
 pub mod base_snapshot;
 #[cfg(feature = "disk")]
 pub mod checkpoint;
+pub mod context;
 pub mod disk;
 mod encoding;
 pub mod history;

@@ -1,9 +1,9 @@
-//! `status.conditions` of any kind: finding one, and setting one without losing when it last changed.
+//! Reads and sets `status.conditions` of any kind.
 use crate::revision::Millis;
 use crate::unstructured::{list, set, text};
 use serde_json::{Value, json};
 
-/// One condition as it shall stand.
+/// The desired value of a condition.
 #[derive(Clone, Copy, Debug)]
 pub struct StatusCondition<'a> {
     pub kind: &'a str,
@@ -23,8 +23,8 @@ pub fn is_true(object: &Value, kind: &str) -> bool {
     find(object, kind).is_some_and(|condition| text(condition, "/status") == "True")
 }
 
-/// Sets a condition. Its transition time moves only with its status; an equal condition is left as it is, so that a decision
-/// over its own outcome is empty. `update_time` also keeps `lastUpdateTime` (Deployments have it).
+/// Sets a condition. `lastTransitionTime` changes only when the status changes. An equal condition is left untouched,
+/// so repeating the call changes nothing. `update_time` also sets `lastUpdateTime`, which Deployments have.
 pub fn put(object: &mut Value, wanted: StatusCondition<'_>, now: Millis, update_time: bool) {
     let old = find(object, wanted.kind);
     let same = |member: &str, want: &str| old.is_some_and(|old| text(old, member) == want);
@@ -55,12 +55,12 @@ pub fn put(object: &mut Value, wanted: StatusCondition<'_>, now: Millis, update_
     set(object, &["status", "conditions"], conditions);
 }
 
-/// Has a pod say that it ends through no fault of its own (KEP-3329); who ends it says why.
+/// Sets `DisruptionTarget` on a pod that is terminated for an external reason (KEP-3329).
 pub fn disrupt(pod: &mut Value, reason: &str, message: &str, now: Millis) {
     put(pod, StatusCondition { kind: "DisruptionTarget", status: "True", reason, message }, now, false);
 }
 
-/// Notes that what the condition says was found again: moves `lastUpdateTime` alone.
+/// Sets only the `lastUpdateTime` of a condition.
 pub fn touch(object: &mut Value, kind: &str, now: Millis) {
     let mut conditions = list(object, "/status/conditions").to_vec();
     for condition in conditions.iter_mut().filter(|condition| text(condition, "/type") == kind) {

@@ -1,5 +1,7 @@
-//! Which keys are to be decided, which are being decided, and when others want to be woken. Pure: time is an argument.
-//! At most one decision per (decider, key) is in flight; what happens meanwhile makes it be decided once more.
+//! The work queue of the controller manager, with timers, backoff and a rate limit (upstream: client-go's `workqueue`).
+//!
+//! At most one decision for each controller and key is in flight. A key that is queued meanwhile is decided once more
+//! afterwards. The time is always an argument.
 use crate::limits::{DECISIONS_PER_SECOND_MAX, DEFECT_REST_MAX, DEFECT_REST_MIN, RETRY_MAX, RETRY_MIN};
 use api::injected_bugs::{Bug, injected};
 use api::object::key::Key;
@@ -7,107 +9,114 @@ use api::revision::{Millis, Revision};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// A decider, by its place in the list, and a key of its.
+/// The index of a controller in the list, and one of its keys.
 pub(crate) type ControllerKey = (usize, Key);
 
 #[derive(Debug, Default)]
-pub(crate) struct Queue {
+pub(crate) struct WorkQueue {
+    /// The controllers' names by index, for log messages.
+    names: Vec<&'static str>,
     ready: VecDeque<ControllerKey>,
-    subjects: BTreeMap<ControllerKey, State>,
+    items: BTreeMap<ControllerKey, KeyState>,
     timers: BTreeSet<(Millis, ControllerKey)>,
     in_flight: usize,
-    /// Decisions by subject in the second that began at `window`.
+    /// The number of decisions for each key in the second that began at `window`.
     rates: BTreeMap<ControllerKey, u32>,
     window: Millis,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    /// Stands in `ready`.
+struct KeyState {
+    /// The key is in `ready`.
     queued: bool,
     running: bool,
-    /// Something happened while it was running.
-    again: bool,
-    /// The newest revision that provoked it.
+    /// The key was queued while its decision was in flight.
+    dirty: bool,
+    /// The newest revision that queued the key.
     cause: Revision,
-    /// Stands in `timers`.
+    /// The key's entry in `timers`.
     wake: Option<Millis>,
     failures: u32,
-    /// Its decider met a defect: whatever happens, it waits for its timer.
-    rests: bool,
+    /// The controller panicked on this key. Events do not queue it until its timer fires.
+    backing_off: bool,
 }
 
-/// How the commands of a decision fared.
+/// The combined result of a decision's commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubmitResult {
-    Well,
-    /// A condition did not hold: the world has moved on.
-    Refused,
+    Applied,
+    /// The condition of a write failed, because the object changed after it was read.
+    Conflict,
     /// The log could not be reached.
     Failed,
-    /// The decider panicked.
-    Defect,
+    /// The controller panicked.
+    Panicked,
 }
 
-impl Queue {
-    /// Something at revision `cause` concerns the subject.
-    pub(crate) fn provoke(&mut self, subject: ControllerKey, cause: Revision) {
-        let state = self.subjects.entry(subject.clone()).or_default();
+impl WorkQueue {
+    pub(crate) fn new(names: Vec<&'static str>) -> Self {
+        Self { names, ..Self::default() }
+    }
+
+    /// Queues a key because of the event at revision `cause`.
+    pub(crate) fn enqueue(&mut self, item: ControllerKey, cause: Revision) {
+        let state = self.items.entry(item.clone()).or_default();
         state.cause = state.cause.max(cause);
         if state.running {
-            state.again = !injected(Bug::MissesWhileBusy);
-        } else if !state.queued && !state.rests {
+            state.dirty = !injected(Bug::MissesWhileBusy);
+        } else if !state.queued && !state.backing_off {
             state.queued = true;
-            self.ready.push_back(subject);
+            self.ready.push_back(item);
         }
     }
 
-    /// The next subject to decide, and what provoked it; it is then in flight until `finished`.
+    /// Returns the next key and the revision that queued it. The key is in flight until `finished`.
     pub(crate) fn next(&mut self, now: Millis) -> Option<(ControllerKey, Revision)> {
         if now.0 >= self.window.0 + 1_000 {
             self.window = now;
             self.rates.clear();
         }
-        while let Some(subject) = self.ready.pop_front() {
-            let Some(state) = self.subjects.get_mut(&subject) else { continue };
+        while let Some(item) = self.ready.pop_front() {
+            let Some(state) = self.items.get_mut(&item) else { continue };
             state.queued = false;
-            let rate = self.rates.entry(subject.clone()).or_default();
+            let rate = self.rates.entry(item.clone()).or_default();
             *rate += 1;
             if *rate > DECISIONS_PER_SECOND_MAX {
                 if *rate == DECISIONS_PER_SECOND_MAX + 1 {
-                    tracing::warn!(decider = subject.0, key = %subject.1, "decided too often; slowed down");
+                    let (controller, key) = (self.names.get(item.0).copied(), &item.1);
+                    tracing::warn!(controller, %key, "a key is reconciled too often; delaying it by up to a second");
                 }
-                self.set_timer(&subject, Some(Millis(self.window.0 + 1_000)));
+                self.set_timer(&item, Some(Millis(self.window.0 + 1_000)));
                 continue;
             }
             state.running = true;
             let cause = state.cause;
             self.in_flight += 1;
-            self.set_timer(&subject, None);
-            return Some((subject, cause));
+            self.set_timer(&item, None);
+            return Some((item, cause));
         }
         None
     }
 
-    /// A decision's commands have their outcomes. `wake_at` is what the decider asked for.
+    /// Records the result of a decision. `wake_at` is the timer that the controller requested.
     pub(crate) fn finished(
         &mut self,
-        subject: &ControllerKey,
+        item: &ControllerKey,
         wake_at: Option<Millis>,
-        fared: SubmitResult,
+        result: SubmitResult,
         now: Millis,
     ) {
-        let Some(state) = self.subjects.get_mut(subject) else { return };
+        let Some(state) = self.items.get_mut(item) else { return };
         state.running = false;
         self.in_flight -= 1;
-        let again = std::mem::take(&mut state.again);
+        let dirty = std::mem::take(&mut state.dirty);
         let mut wake = wake_at;
-        let fared = if injected(Bug::NeverTriesAgain) { SubmitResult::Well } else { fared };
-        match fared {
-            SubmitResult::Well => state.failures = 0,
-            SubmitResult::Refused | SubmitResult::Failed => {
-                // The first refusal is a lost race and is decided again at once on what won it.
-                let at = if fared == SubmitResult::Refused && state.failures == 0 {
+        let result = if injected(Bug::NeverTriesAgain) { SubmitResult::Applied } else { result };
+        match result {
+            SubmitResult::Applied => state.failures = 0,
+            SubmitResult::Conflict | SubmitResult::Failed => {
+                // The first conflict is an ordinary race, so it is retried without delay.
+                let at = if result == SubmitResult::Conflict && state.failures == 0 {
                     now
                 } else {
                     Millis(now.0 + delay(state.failures, RETRY_MIN, RETRY_MAX))
@@ -115,31 +124,31 @@ impl Queue {
                 state.failures += 1;
                 wake = Some(wake.map_or(at, |wake| wake.min(at)));
             }
-            SubmitResult::Defect => {
-                state.rests = true;
+            SubmitResult::Panicked => {
+                state.backing_off = true;
                 wake = Some(Millis(now.0 + delay(state.failures, DEFECT_REST_MIN, DEFECT_REST_MAX)));
                 state.failures += 1;
             }
         }
-        self.set_timer(subject, wake);
-        if again {
-            self.provoke(subject.clone(), Revision(0));
+        self.set_timer(item, wake);
+        if dirty {
+            self.enqueue(item.clone(), Revision(0));
         } else if wake.is_none() {
-            self.subjects.remove(subject);
+            self.items.remove(item);
         }
     }
 
-    /// Queues what wanted to be woken by `now`.
+    /// Queues the keys whose timers are due at `now`.
     pub(crate) fn wake(&mut self, now: Millis) {
-        while let Some((at, subject)) = self.timers.first().cloned() {
+        while let Some((at, item)) = self.timers.first().cloned() {
             if at > now {
                 return;
             }
-            self.set_timer(&subject, None);
-            if let Some(state) = self.subjects.get_mut(&subject) {
-                state.rests = false;
+            self.set_timer(&item, None);
+            if let Some(state) = self.items.get_mut(&item) {
+                state.backing_off = false;
             }
-            self.provoke(subject, Revision(0));
+            self.enqueue(item, Revision(0));
         }
     }
 
@@ -152,19 +161,18 @@ impl Queue {
         self.in_flight
     }
 
-    /// Whether something waits to be decided.
     pub(crate) fn has_ready(&self) -> bool {
         !self.ready.is_empty()
     }
 
-    fn set_timer(&mut self, subject: &ControllerKey, wake: Option<Millis>) {
-        let Some(state) = self.subjects.get_mut(subject) else { return };
+    fn set_timer(&mut self, item: &ControllerKey, wake: Option<Millis>) {
+        let Some(state) = self.items.get_mut(item) else { return };
         if let Some(old) = state.wake {
-            self.timers.remove(&(old, subject.clone()));
+            self.timers.remove(&(old, item.clone()));
         }
         state.wake = wake;
         if let Some(at) = wake {
-            self.timers.insert((at, subject.clone()));
+            self.timers.insert((at, item.clone()));
         }
     }
 }
@@ -179,53 +187,53 @@ fn delay(failures: u32, shortest: Duration, longest: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    fn subject(name: &str) -> ControllerKey {
+    fn item(name: &str) -> ControllerKey {
         (0, Key::new("pods", "default", name))
     }
 
     #[test]
     fn one_in_flight_and_once_more_for_all_that_happened_meanwhile() {
-        let mut queue = Queue::default();
-        queue.provoke(subject("a"), Revision(1));
-        queue.provoke(subject("a"), Revision(2));
-        assert_eq!(queue.next(Millis(0)), Some((subject("a"), Revision(2))));
-        queue.provoke(subject("a"), Revision(3));
-        queue.provoke(subject("a"), Revision(4));
+        let mut queue = WorkQueue::default();
+        queue.enqueue(item("a"), Revision(1));
+        queue.enqueue(item("a"), Revision(2));
+        assert_eq!(queue.next(Millis(0)), Some((item("a"), Revision(2))));
+        queue.enqueue(item("a"), Revision(3));
+        queue.enqueue(item("a"), Revision(4));
         assert_eq!(queue.next(Millis(0)), None);
-        queue.finished(&subject("a"), None, SubmitResult::Well, Millis(0));
-        assert_eq!(queue.next(Millis(0)), Some((subject("a"), Revision(4))));
-        queue.finished(&subject("a"), None, SubmitResult::Well, Millis(0));
+        queue.finished(&item("a"), None, SubmitResult::Applied, Millis(0));
+        assert_eq!(queue.next(Millis(0)), Some((item("a"), Revision(4))));
+        queue.finished(&item("a"), None, SubmitResult::Applied, Millis(0));
         assert_eq!((queue.next(Millis(0)), queue.in_flight()), (None, 0));
-        assert!(queue.subjects.is_empty() && queue.timers.is_empty());
+        assert!(queue.items.is_empty() && queue.timers.is_empty());
     }
 
     #[test]
     fn a_timer_wakes_once_and_an_earlier_decision_replaces_it() {
-        let mut queue = Queue::default();
-        queue.provoke(subject("a"), Revision(1));
+        let mut queue = WorkQueue::default();
+        queue.enqueue(item("a"), Revision(1));
         queue.next(Millis(0));
-        queue.finished(&subject("a"), Some(Millis(50)), SubmitResult::Well, Millis(0));
+        queue.finished(&item("a"), Some(Millis(50)), SubmitResult::Applied, Millis(0));
         queue.wake(Millis(49));
         assert_eq!((queue.next(Millis(49)), queue.next_wake()), (None, Some(Millis(50))));
-        queue.provoke(subject("a"), Revision(2));
-        assert_eq!(queue.next(Millis(49)), Some((subject("a"), Revision(2))));
+        queue.enqueue(item("a"), Revision(2));
+        assert_eq!(queue.next(Millis(49)), Some((item("a"), Revision(2))));
         assert_eq!(queue.next_wake(), None);
-        queue.finished(&subject("a"), Some(Millis(60)), SubmitResult::Well, Millis(49));
+        queue.finished(&item("a"), Some(Millis(60)), SubmitResult::Applied, Millis(49));
         queue.wake(Millis(60));
-        assert_eq!(queue.next(Millis(60)), Some((subject("a"), Revision(2))));
+        assert_eq!(queue.next(Millis(60)), Some((item("a"), Revision(2))));
     }
 
     #[test]
     fn a_refused_decision_is_made_again_at_once_then_later_and_later() {
-        let mut queue = Queue::default();
-        queue.provoke(subject("a"), Revision(1));
+        let mut queue = WorkQueue::default();
+        queue.enqueue(item("a"), Revision(1));
         let mut waits = Vec::new();
         let mut now = 0;
         for _ in 0..6 {
             queue.wake(Millis(now));
             assert!(queue.next(Millis(now)).is_some());
-            queue.finished(&subject("a"), None, SubmitResult::Refused, Millis(now));
-            let wake = queue.next_wake().expect("it is tried again").0;
+            queue.finished(&item("a"), None, SubmitResult::Conflict, Millis(now));
+            let wake = queue.next_wake().expect("a retry is scheduled").0;
             waits.push(wake - now);
             now = wake;
         }
@@ -233,45 +241,45 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_met_a_defect_rests_longer_and_longer_whatever_happens() {
-        let mut queue = Queue::default();
-        queue.provoke(subject("a"), Revision(1));
-        let mut rests = Vec::new();
+    fn a_panic_backs_off_despite_new_events() {
+        let mut queue = WorkQueue::default();
+        queue.enqueue(item("a"), Revision(1));
+        let mut delays = Vec::new();
         let mut now = 0;
         for _ in 0..10 {
             queue.wake(Millis(now));
             assert!(queue.next(Millis(now)).is_some());
-            queue.provoke(subject("a"), Revision(2));
-            queue.finished(&subject("a"), None, SubmitResult::Defect, Millis(now));
-            queue.provoke(subject("a"), Revision(3));
-            assert_eq!(queue.next(Millis(now)), None, "it rests");
-            let wake = queue.next_wake().expect("it is tried again").0;
-            rests.push((wake - now) / 1_000);
+            queue.enqueue(item("a"), Revision(2));
+            queue.finished(&item("a"), None, SubmitResult::Panicked, Millis(now));
+            queue.enqueue(item("a"), Revision(3));
+            assert_eq!(queue.next(Millis(now)), None, "the key waits for its timer");
+            let wake = queue.next_wake().expect("a retry is scheduled").0;
+            delays.push((wake - now) / 1_000);
             now = wake;
         }
-        assert_eq!(rests, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300]);
+        assert_eq!(delays, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300]);
         queue.wake(Millis(now));
-        assert_eq!(queue.next(Millis(now)), Some((subject("a"), Revision(3))));
-        queue.finished(&subject("a"), None, SubmitResult::Well, Millis(now));
-        queue.provoke(subject("a"), Revision(4));
-        assert!(queue.next(Millis(now)).is_some(), "it is well again");
+        assert_eq!(queue.next(Millis(now)), Some((item("a"), Revision(3))));
+        queue.finished(&item("a"), None, SubmitResult::Applied, Millis(now));
+        queue.enqueue(item("a"), Revision(4));
+        assert!(queue.next(Millis(now)).is_some(), "a success ends the backoff");
     }
 
     #[test]
     fn a_controller_that_answers_itself_is_slowed_down() {
-        let mut queue = Queue::default();
+        let mut queue = WorkQueue::default();
         let mut decided = 0;
         for step in 0..2_000u64 {
             let now = Millis(5_000 + step / 2);
             queue.wake(now);
-            queue.provoke(subject("a"), Revision(step));
+            queue.enqueue(item("a"), Revision(step));
             if queue.next(now).is_some() {
                 decided += 1;
-                queue.finished(&subject("a"), None, SubmitResult::Well, now);
+                queue.finished(&item("a"), None, SubmitResult::Applied, now);
             }
         }
         assert!(decided <= 2 * DECISIONS_PER_SECOND_MAX, "{decided} in a second");
         queue.wake(Millis(7_000));
-        assert!(queue.next(Millis(7_000)).is_some(), "what was put off is decided later");
+        assert!(queue.next(Millis(7_000)).is_some(), "the delayed key is decided later");
     }
 }

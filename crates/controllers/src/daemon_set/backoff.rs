@@ -1,10 +1,10 @@
-//! How many daemon pods failed on a node one after another. How long that holds back the next one stands in `failures`.
+//! Counts consecutive failures of daemon pods on a node. `framework/failure_backoff.rs` computes the delay.
 use super::labels::hash;
 use crate::framework::failure_backoff;
 use crate::framework::pods::Pod;
 use api::revision::Millis;
 
-/// How many failed before this one, which counts from none when the template changes, or after it held for long.
+/// Returns how many pods failed before this one. A new template or a long-lived pod resets the count.
 pub(super) fn before(pod: &Pod, present: &str, now: Millis) -> u32 {
-    if hash(&pod.object) == present { failure_backoff::before(pod, now) } else { 0 }
+    if hash(&pod.object) == present { failure_backoff::earlier_failures(pod, now) } else { 0 }
 }

@@ -1,4 +1,4 @@
-//! What DaemonSets are called, and how their pods and revisions say which template they are of. It decides nothing.
+//! The names and labels that tie pods and ControllerRevisions to a DaemonSet and its template.
 use crate::framework::controller_revisions::RevisionOwner;
 use crate::framework::selectors;
 use api::object::Object;
@@ -8,19 +8,17 @@ use serde_json::Value;
 
 pub(super) const RESOURCE: &str = "daemonsets.apps";
 pub(super) const KIND: &str = "DaemonSet";
-/// Who tells of it.
+/// The source component of Events.
 pub(super) const COMPONENT: &str = "daemonset-controller";
-/// The label of a pod, and of a revision, that says the hash of its template.
+/// The label of pods and revisions that holds the template's hash.
 pub(super) const HASH: &str = "controller-revision-hash";
-/// How its revisions are kept.
-pub(super) static KEEPER: RevisionOwner = RevisionOwner { kind: KIND, hash: HASH, counts_used: true };
+pub(super) static REVISION_OWNER: RevisionOwner = RevisionOwner { kind: KIND, hash: HASH, counts_used: true };
 
-/// Which pods a set takes for its own.
 pub(super) fn selector(set: &Value) -> Option<LabelSelector> {
     selectors::read(at(set, "/spec/selector"))
 }
 
-/// The hash of the template that a pod was made of; empty if it says none.
+/// Returns the pod's template hash, or an empty string if the label is missing.
 pub(super) fn hash(pod: &Object) -> &str {
     pod.facet.label(HASH).unwrap_or("")
 }

@@ -1,5 +1,5 @@
-//! Which nodes shall run a daemon, and which of its pods stand on each. What is to be done about that is decided elsewhere.
-use super::template::target;
+//! Finds the nodes that should run a daemon pod, and groups the DaemonSet's pods by node.
+use super::template::target_node;
 use crate::framework::pods::Pod;
 use api::object::Object;
 use api::scheduling::{Taint, matches_node_selector, taints, tolerated};
@@ -11,39 +11,39 @@ use store::view::View;
 
 pub(super) const RESOURCE: &str = "nodes";
 
-/// Whether a pod shall be made on a node, and whether one that is there may stay.
+/// Whether a pod should be created on a node (`run`), and whether an existing pod may remain (`stay`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Fit {
+pub(super) struct Eligibility {
     pub(super) run: bool,
     pub(super) stay: bool,
 }
 
-/// One node's part.
-pub(super) struct OnNode {
+/// The state of a DaemonSet on one node.
+pub(super) struct NodePods {
     /// `None` if there is no such node.
-    pub(super) fit: Option<Fit>,
-    /// Its pods, the one that counts first: those that are bound, then the oldest.
+    pub(super) fit: Option<Eligibility>,
+    /// Sorted with bound pods first, then by age, oldest first.
     pub(super) pods: Vec<Pod>,
 }
 
-impl OnNode {
+impl NodePods {
     pub(super) fn runs(&self) -> bool {
         self.fit.is_some_and(|fit| fit.run)
     }
 }
 
-/// All nodes by name, and what is bound for nodes that are not there.
-pub(super) type Nodes = BTreeMap<String, OnNode>;
+/// All nodes by name, including missing nodes that a pod refers to.
+pub(super) type Nodes = BTreeMap<String, NodePods>;
 
-/// Puts `pods` where they belong. One that has ended and is being deleted stands nowhere: it only waits for others to let go of it.
-pub(super) fn gather(view: &View, template: &Value, pods: &[Pod]) -> Nodes {
+/// Groups `pods` by node. Skips finished pods that are being deleted, because they only wait for finalizers.
+pub(super) fn group_pods(view: &View, template: &Value, pods: &[Pod]) -> Nodes {
     let there = view.list(RESOURCE, None);
     let mut nodes: Nodes = there
-        .map(|node| (node.key.name.to_string(), OnNode { fit: Some(fit(template, node)), pods: Vec::new() }))
+        .map(|node| (node.key.name.to_string(), NodePods { fit: Some(fit(template, node)), pods: Vec::new() }))
         .collect();
     for pod in pods.iter().filter(|pod| !(pod.finished() && pod.object.facet.deleting.is_some())) {
-        if let Some(name) = target(pod) {
-            nodes.entry(name).or_insert(OnNode { fit: None, pods: Vec::new() }).pods.push(pod.clone());
+        if let Some(name) = target_node(pod) {
+            nodes.entry(name).or_insert(NodePods { fit: None, pods: Vec::new() }).pods.push(pod.clone());
         }
     }
     for node in nodes.values_mut() {
@@ -52,21 +52,21 @@ pub(super) fn gather(view: &View, template: &Value, pods: &[Pod]) -> Nodes {
     nodes
 }
 
-/// Judges a node by the completed template.
-fn fit(template: &Value, node: &Object) -> Fit {
+/// Checks a node against the template, which must already have the daemon tolerations.
+fn fit(template: &Value, node: &Object) -> Eligibility {
     let spec = at(template, "/spec");
     let named = text(spec, "/nodeName");
     if !(named.is_empty() || named == &*node.key.name)
         || !matches_node_selector(spec, &node.key.name, &node.facet.labels)
     {
-        return Fit { run: false, stay: false };
+        return Eligibility { run: false, stay: false };
     }
     let taints = taints_of(node);
-    let borne = |effect: &str| {
+    let tolerates = |effect: &str| {
         taints.iter().filter(|taint| taint.effect == effect).all(|taint| tolerated(list(spec, "/tolerations"), taint))
     };
-    let stay = borne("NoExecute");
-    Fit { run: stay && borne("NoSchedule"), stay }
+    let stay = tolerates("NoExecute");
+    Eligibility { run: stay && tolerates("NoSchedule"), stay }
 }
 
 /// A node's taints; it is decoded only if it has any.
@@ -75,8 +75,8 @@ fn taints_of(node: &Object) -> Vec<Taint> {
     if mentions { taints(&node.value()) } else { Vec::new() }
 }
 
-/// Whether daemons may have to come or go after this event of a node.
-pub(super) fn concerns(event: &WatchEvent) -> bool {
+/// Whether this Node event can change which daemon pods the node should run.
+pub(super) fn affects_daemons(event: &WatchEvent) -> bool {
     let (after, Some(before)) = (&event.object, &event.before) else { return true };
     let cordoned = |node: &Object| node.facet.field("spec.unschedulable").map(str::to_owned);
     event.act == EventType::Deleted

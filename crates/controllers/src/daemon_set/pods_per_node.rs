@@ -1,24 +1,24 @@
-//! What each node lacks and has too many of: pods to make and to delete. Which pods are out of date is not its business.
+//! Plans the pods to create and delete so that each eligible node has one daemon pod (upstream: `podsShouldBeOnNode`).
 use super::backoff;
-use super::nodes::{Nodes, OnNode};
-use super::strategy::Rules;
+use super::nodes::{NodePods, Nodes};
+use super::strategy::UpdateStrategy;
 use crate::framework::failure_backoff;
 use crate::framework::pods::Pod;
 use api::revision::Millis;
 
-/// Pods to delete, and nodes to make one for.
+/// Pods to delete, and nodes that need a new pod.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(super) struct PodChanges {
     pub(super) delete: Vec<Pod>,
-    /// For each node how many failed there, one after another.
-    pub(super) make: Vec<(String, u32)>,
-    /// When there is more to do by time alone.
+    /// Node names, each with its number of consecutive pod failures.
+    pub(super) create: Vec<(String, u32)>,
+    /// When the next backoff ends.
     pub(super) wake: Option<Millis>,
 }
 
-impl Plan {
+impl PodChanges {
     pub(super) fn is_empty(&self) -> bool {
-        self.delete.is_empty() && self.make.is_empty()
+        self.delete.is_empty() && self.create.is_empty()
     }
 
     fn wake(&mut self, at: Millis) {
@@ -26,28 +26,28 @@ impl Plan {
     }
 }
 
-/// One pod where one shall be, none where none may stay.
-pub(super) fn plan(nodes: &Nodes, rules: &Rules) -> Plan {
-    let mut plan = Plan::default();
+/// Plans one pod for each eligible node, and none for nodes where pods may not remain.
+pub(super) fn plan(nodes: &Nodes, rules: &UpdateStrategy) -> PodChanges {
+    let mut plan = PodChanges::default();
     for (name, node) in nodes {
         let stays = |pod: &&Pod| pod.object.facet.deleting.is_none();
         match node.fit {
-            // Nobody else takes away what waits for a node that is gone.
+            // The pod GC does not delete unbound pods that wait for a missing node.
             None => plan.delete.extend(node.pods.iter().filter(|pod| pod.node.is_empty()).filter(stays).cloned()),
-            Some(fit) if fit.run && node.pods.is_empty() => plan.make.push((name.clone(), 0)),
-            Some(fit) if fit.stay => tend(&mut plan, name, node, rules),
+            Some(fit) if fit.run && node.pods.is_empty() => plan.create.push((name.clone(), 0)),
+            Some(fit) if fit.stay => plan_node(&mut plan, name, node, rules),
             Some(_) => plan.delete.extend(node.pods.iter().filter(stays).cloned()),
         }
     }
     plan
 }
 
-/// A node whose pods may stay: those that ended go, and those that are too many.
-fn tend(plan: &mut Plan, name: &str, node: &OnNode, rules: &Rules) {
+/// Plans a node whose pods may remain: replaces finished pods and deletes surplus ones.
+fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, rules: &UpdateStrategy) {
     let mut running = Vec::new();
     let mut failed = 0;
-    // Pods in whose place another may come at once, and pods that hold it.
-    let (mut gone, mut waiting) = (0, false);
+    // The number of finished pods deleted now, and whether a failed pod is still in backoff.
+    let (mut deleted, mut waiting) = (0, false);
     for pod in node.pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
         match &*pod.phase {
             "Failed" => {
@@ -59,29 +59,30 @@ fn tend(plan: &mut Plan, name: &str, node: &OnNode, rules: &Rules) {
                     continue;
                 }
                 failed = failed.max(before.saturating_add(1));
-                gone += 1;
+                deleted += 1;
                 plan.delete.push(pod.clone());
             }
             "Succeeded" => {
-                gone += 1;
+                deleted += 1;
                 plan.delete.push(pod.clone());
             }
             _ => running.push(pod),
         }
     }
-    let free = gone == node.pods.len() || rules.surges();
+    let free = deleted == node.pods.len() || rules.surges();
     if running.is_empty() && node.runs() && free && !waiting {
-        plan.make.push((name.to_owned(), failed));
+        plan.create.push((name.to_owned(), failed));
     }
     if rules.surges() {
-        pair(plan, &running, rules);
+        limit_surge(plan, &running, rules);
     } else {
         plan.delete.extend(running.into_iter().skip(1).cloned());
     }
 }
 
-/// Where there may be two: one of the present template that is not available yet, beside one of another that still is ready.
-fn pair(plan: &mut Plan, running: &[&Pod], rules: &Rules) {
+/// With `maxSurge`, keeps at most one new and one old pod. The old pod remains only while it is ready and the new one
+/// is not available.
+fn limit_surge(plan: &mut PodChanges, running: &[&Pod], rules: &UpdateStrategy) {
     if running.len() < 2 {
         return;
     }

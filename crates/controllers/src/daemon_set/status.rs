@@ -1,11 +1,11 @@
-//! What a DaemonSet says of itself: on how many nodes it shall be, is, and is well. kubectl waits for it. Conditions are others'.
+//! Computes the counts in a DaemonSet's status, which `kubectl rollout status` reads. Conditions are left unchanged.
 use super::nodes::Nodes;
-use super::strategy::Rules;
+use super::strategy::UpdateStrategy;
 use api::unstructured::{number, set, unset};
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Counts {
+struct DaemonCounts {
     desired: i64,
     current: i64,
     misscheduled: i64,
@@ -14,9 +14,9 @@ struct Counts {
     updated: i64,
 }
 
-/// Of each node its first pod counts.
-fn count(nodes: &Nodes, rules: &Rules) -> Counts {
-    let mut counts = Counts::default();
+/// Only the first pod of each node is counted.
+fn count(nodes: &Nodes, rules: &UpdateStrategy) -> DaemonCounts {
+    let mut counts = DaemonCounts::default();
     for node in nodes.values().filter(|node| node.fit.is_some()) {
         let first = node.pods.first();
         if !node.runs() {
@@ -33,8 +33,8 @@ fn count(nodes: &Nodes, rules: &Rules) -> Counts {
     counts
 }
 
-/// Puts the counts into the status; what else stands there stays.
-pub(super) fn put(value: &mut Value, nodes: &Nodes, rules: &Rules) {
+/// Sets the counts and keeps the other status fields.
+pub(super) fn put(value: &mut Value, nodes: &Nodes, rules: &UpdateStrategy) {
     let counts = count(nodes, rules);
     let always = [
         ("currentNumberScheduled", counts.current),
@@ -45,7 +45,7 @@ pub(super) fn put(value: &mut Value, nodes: &Nodes, rules: &Rules) {
     for (member, number) in always {
         set(value, &["status", member], number);
     }
-    // The API leaves these out when they are none.
+    // Kubernetes omits these fields when they are zero.
     let some = [
         ("updatedNumberScheduled", counts.updated),
         ("numberAvailable", counts.available),

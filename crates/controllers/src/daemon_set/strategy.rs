@@ -1,25 +1,25 @@
-//! What a decision about one DaemonSet goes by: its strategy, read once, and what makes a pod updated or available.
+//! A DaemonSet's update strategy, and the checks whether a pod is updated or available.
 use super::labels::hash;
 use crate::framework::pods::Pod;
 use api::revision::Millis;
 use api::unstructured::{at, number, share, text};
 use serde_json::Value;
 
-pub(super) struct Rules {
-    /// The hash of the present template.
+pub(super) struct UpdateStrategy {
+    /// The hash of the current template.
     pub(super) hash: String,
     pub(super) now: Millis,
     /// Seconds that a pod must have been ready to count as available.
-    pub(super) wait: i64,
-    /// `None` if pods are updated only when somebody deletes them.
+    pub(super) min_ready_seconds: i64,
+    /// `None` for the strategy `OnDelete`.
     rolling: Option<Value>,
 }
 
-impl Rules {
+impl UpdateStrategy {
     pub(super) fn read(set: &Value, hash: &str, now: Millis) -> Self {
         let rolls = text(set, "/spec/updateStrategy/type") != "OnDelete";
         let rolling = rolls.then(|| at(set, "/spec/updateStrategy/rollingUpdate").clone());
-        Self { hash: hash.into(), now, wait: number(set, "/spec/minReadySeconds").unwrap_or(0), rolling }
+        Self { hash: hash.into(), now, min_ready_seconds: number(set, "/spec/minReadySeconds").unwrap_or(0), rolling }
     }
 
     pub(super) fn rolls(&self) -> bool {
@@ -35,15 +35,15 @@ impl Rules {
         self.surge(1) > 0
     }
 
-    /// Of so many wanted pods, how many nodes may have two.
+    /// Resolves `maxSurge` for `wanted` pods.
     pub(super) fn surge(&self, wanted: i64) -> i64 {
         self.share("maxSurge", wanted).unwrap_or(0)
     }
 
-    /// Of so many wanted pods, how many may be unavailable.
+    /// Resolves `maxUnavailable` for `wanted` pods.
     pub(super) fn unavailable(&self, wanted: i64) -> i64 {
         let unavailable = self.share("maxUnavailable", wanted).unwrap_or(1);
-        // Neither the one nor the other would never end.
+        // With both at zero, the update could never progress.
         if unavailable == 0 && self.surge(wanted) == 0 { 1 } else { unavailable }
     }
 
@@ -52,7 +52,7 @@ impl Rules {
     }
 
     pub(super) fn available(&self, pod: &Pod) -> bool {
-        !pod.finished() && pod.available_at(self.wait).is_some_and(|at| at <= self.now)
+        !pod.finished() && pod.available_at(self.min_ready_seconds).is_some_and(|at| at <= self.now)
     }
 }
 
@@ -71,7 +71,7 @@ mod tests {
             (json!({"type": "OnDelete", "rollingUpdate": {"maxSurge": 3}}), 1, 0),
             (json!({}), 1, 0),
         ] {
-            let rules = Rules::read(&json!({"spec": {"updateStrategy": strategy}}), "h", Millis(0));
+            let rules = UpdateStrategy::read(&json!({"spec": {"updateStrategy": strategy}}), "h", Millis(0));
             assert_eq!((rules.unavailable(10), rules.surge(10)), (unavailable, surge), "{strategy}");
             assert_eq!(rules.surges(), surge > 0, "{strategy}");
         }

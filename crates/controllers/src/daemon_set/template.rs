@@ -1,18 +1,17 @@
-//! The pod of a node, as a DaemonSet makes it: what a daemon bears that other pods do not, and how it says to which node it goes.
-//! It makes no pod.
+//! Adds the default tolerations, revision labels and node affinity to a DaemonSet's pod template.
 use super::labels::HASH;
 use crate::framework::pods::Pod;
 use api::unstructured::{annotation, at, flag, list, number, set, text};
 use serde_json::{Value, json};
 
-/// The label that says which generation of the set's template a pod is of.
+/// The pod label that holds the generation of the template.
 const GENERATION: &str = "pod-template-generation";
-/// Where the API counts changes of the template.
+/// The annotation in which the API server counts changes of the template.
 const GENERATION_OF_SET: &str = "deprecated.daemonset.template.generation";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
-/// What daemons bear: their nodes' troubles do not send them away.
-const BORNE: [(&str, &str); 6] = [
+/// The taints that all daemon pods tolerate, so that they keep running on unhealthy or cordoned nodes.
+const TOLERATED: [(&str, &str); 6] = [
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
     ("node.kubernetes.io/disk-pressure", "NoSchedule"),
@@ -20,13 +19,13 @@ const BORNE: [(&str, &str); 6] = [
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
     (api::scheduling::UNSCHEDULABLE, "NoSchedule"),
 ];
-/// The same of those that need no network of pods.
-const BORNE_ON_HOST: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
+/// The additional taint that pods with `hostNetwork` tolerate.
+const TOLERATED_WITH_HOST_NETWORK: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
 
-/// The template of the set's pods, with what every daemon bears and the labels by which its revision is known.
-pub(super) fn complete(value: &Value, hash: &str) -> Value {
+/// Returns the set's pod template with the default tolerations and the revision labels.
+pub(super) fn build(value: &Value, hash: &str) -> Value {
     let mut template = at(value, "/spec/template").clone();
-    bear(&mut template);
+    add_tolerations(&mut template);
     let counted = annotation(value, GENERATION_OF_SET).parse().ok();
     let generation: Option<i64> = counted.or_else(|| number(value, "/metadata/generation"));
     if let Some(generation) = generation {
@@ -36,11 +35,11 @@ pub(super) fn complete(value: &Value, hash: &str) -> Value {
     template
 }
 
-/// Adds the tolerations of daemons; one of the same key, operator, value and effect gives way.
-fn bear(template: &mut Value) {
-    let host = flag(template, "/spec/hostNetwork").then_some(BORNE_ON_HOST);
+/// Adds the default tolerations. Each replaces a toleration with the same key, operator, value and effect.
+fn add_tolerations(template: &mut Value) {
+    let host = flag(template, "/spec/hostNetwork").then_some(TOLERATED_WITH_HOST_NETWORK);
     let mut tolerations = list(template, "/spec/tolerations").to_vec();
-    for (key, effect) in BORNE.into_iter().chain(host) {
+    for (key, effect) in TOLERATED.into_iter().chain(host) {
         let wanted = json!({"key": key, "operator": "Exists", "effect": effect});
         let same = |one: &&mut Value| {
             ["/key", "/operator", "/value", "/effect"].iter().all(|part| text(one, part) == text(&wanted, part))
@@ -53,16 +52,16 @@ fn bear(template: &mut Value) {
     set(template, &["spec", "tolerations"], tolerations);
 }
 
-/// The template for the node `name`: its own required terms give way, for they were judged already.
-pub(super) fn bound_for(template: &Value, name: &str) -> Value {
+/// Returns the template pinned to the node `name`. This replaces the required node affinity, which was already checked.
+pub(super) fn pin_to_node(template: &Value, name: &str) -> Value {
     let mut template = template.clone();
     let term = json!({"matchFields": [{"key": api::scheduling::NAME, "operator": "In", "values": [name]}]});
     set(&mut template, &["spec", "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"], vec![term]);
     template
 }
 
-/// The node a pod is on or bound for; `None` if nobody can say.
-pub(super) fn target(pod: &Pod) -> Option<String> {
+/// Returns the node to which a pod is bound or pinned.
+pub(super) fn target_node(pod: &Pod) -> Option<String> {
     if !pod.node.is_empty() {
         return Some(pod.node.clone());
     }
@@ -87,10 +86,14 @@ mod tests {
             "tolerationSeconds": 5}, {"key": "gpu", "operator": "Exists"}]);
         for (host, want) in [(false, 7), (true, 8)] {
             let mut template = json!({"spec": {"hostNetwork": host, "tolerations": own}});
-            bear(&mut template);
+            add_tolerations(&mut template);
             let tolerations = list(&template, "/spec/tolerations");
             assert_eq!(tolerations.len(), want);
-            assert!(tolerations[0]["tolerationSeconds"].is_null(), "it stays for ever: {}", tolerations[0]);
+            assert!(
+                tolerations[0]["tolerationSeconds"].is_null(),
+                "the toleration has no time limit: {}",
+                tolerations[0]
+            );
             assert_eq!(tolerations[1]["key"], "gpu");
         }
     }
@@ -99,7 +102,7 @@ mod tests {
     fn the_named_node_takes_the_place_of_required_terms_only() {
         let affinity = json!({"podAffinity": {"a": 1}, "nodeAffinity": {"preferred": 1,
             REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": []}, {"matchExpressions": []}]}}});
-        let bound = bound_for(&json!({"spec": {"affinity": affinity}}), "n1");
+        let bound = pin_to_node(&json!({"spec": {"affinity": affinity}}), "n1");
         let affinity = &bound["spec"]["affinity"];
         assert_eq!(affinity["podAffinity"]["a"], 1);
         assert_eq!(affinity["nodeAffinity"]["preferred"], 1);

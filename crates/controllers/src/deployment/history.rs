@@ -1,5 +1,5 @@
-//! A Deployment's revisions: which ReplicaSet bears which template, and the annotations by which kubectl finds its way back.
-use crate::framework::pods::letters;
+//! A Deployment's revision history: template hashes, and the ReplicaSet annotations that `kubectl rollout undo` reads.
+use crate::framework::pods::hash_suffix;
 use crate::limits::REVISION_HISTORY_BYTES;
 use api::unstructured::{annotation, at, set, unset};
 use serde_json::{Value, json};
@@ -10,8 +10,8 @@ const HISTORY: &str = "deployment.kubernetes.io/revision-history";
 pub(crate) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
 pub(crate) const MAX: &str = "deployment.kubernetes.io/max-replicas";
 
-/// Annotations that a ReplicaSet does not take over from its Deployment.
-const OWN: [&str; 6] = [
+/// Annotations that are not copied from a Deployment to its ReplicaSet.
+const NOT_COPIED: [&str; 6] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     REVISION,
     HISTORY,
@@ -20,8 +20,8 @@ const OWN: [&str; 6] = [
     "deprecated.deployment.rollback.to",
 ];
 
-/// The template without what tells its ReplicaSets apart.
-pub(crate) fn bare(template: &Value) -> Value {
+/// Returns the template without the hash label and without a null `creationTimestamp`.
+pub(crate) fn without_hash(template: &Value) -> Value {
     let mut template = template.clone();
     unset(&mut template, &["metadata", "labels", HASH_LABEL]);
     if at(&template, "/metadata/creationTimestamp").is_null() {
@@ -30,16 +30,16 @@ pub(crate) fn bare(template: &Value) -> Value {
     template
 }
 
-/// Ten letters from the template; `collisions` gives others when they are taken.
+/// Hashes the template to ten characters. A different collision count gives a different hash.
 pub(crate) fn hash(template: &Value, collisions: i64) -> String {
-    letters(&[bare(template).to_string().as_bytes(), &collisions.to_le_bytes()], 10)
+    hash_suffix(&[without_hash(template).to_string().as_bytes(), &collisions.to_le_bytes()], 10)
 }
 
 pub(crate) fn revision(object: &Value) -> i64 {
     annotation(object, REVISION).parse().unwrap_or(0)
 }
 
-/// Gives `set_value` the revision; the one it had becomes history.
+/// Sets a ReplicaSet's revision and appends the previous one to its history annotation.
 pub(crate) fn set_revision(set_value: &mut Value, new: i64) {
     let old = revision(set_value);
     if old == new {
@@ -57,31 +57,31 @@ pub(crate) fn set_revision(set_value: &mut Value, new: i64) {
     set(set_value, &["metadata", "annotations", REVISION], new.to_string());
 }
 
-/// The Deployment bears the revision of its newest ReplicaSet.
+/// A Deployment has the revision of its newest ReplicaSet.
 pub(crate) fn set_revision_of_deployment(deployment: &mut Value, revision: i64) {
     set(deployment, &["metadata", "annotations", REVISION], revision.to_string());
 }
 
-/// Gives `set_value` the annotations of its Deployment.
-pub(crate) fn take_annotations(deployment: &Value, set_value: &mut Value) {
+/// Copies the Deployment's annotations to its ReplicaSet.
+pub(crate) fn copy_annotations(deployment: &Value, set_value: &mut Value) {
     for (name, value) in at(deployment, "/metadata/annotations").as_object().into_iter().flatten() {
-        if !OWN.contains(&name.as_str()) {
+        if !NOT_COPIED.contains(&name.as_str()) {
             set(set_value, &["metadata", "annotations", name], value.clone());
         }
     }
 }
 
-/// Notes under which size the set was last scaled: what proportional scaling goes by.
-pub(crate) fn note_size(set_value: &mut Value, desired: i64, most: i64) {
+/// Records the Deployment's size on the ReplicaSet, for later proportional scaling.
+pub(crate) fn record_size(set_value: &mut Value, desired: i64, most: i64) {
     set(set_value, &["metadata", "annotations", DESIRED], desired.to_string());
     set(set_value, &["metadata", "annotations", MAX], most.to_string());
 }
 
-/// A ReplicaSet for the Deployment's template, of no replicas yet.
+/// Builds a ReplicaSet with zero replicas for the Deployment's template.
 pub(crate) fn replica_set(deployment: &Value, name: &str, hash: &str, owner: Value) -> Value {
     let mut selector = at(deployment, "/spec/selector").clone();
     set(&mut selector, &["matchLabels", HASH_LABEL], hash);
-    let mut template = bare(at(deployment, "/spec/template"));
+    let mut template = without_hash(at(deployment, "/spec/template"));
     set(&mut template, &["metadata", "labels", HASH_LABEL], hash);
     let mut new = json!({
         "apiVersion": "apps/v1", "kind": "ReplicaSet",
@@ -94,7 +94,7 @@ pub(crate) fn replica_set(deployment: &Value, name: &str, hash: &str, owner: Val
     if !wait.is_null() {
         set(&mut new, &["spec", "minReadySeconds"], wait.clone());
     }
-    take_annotations(deployment, &mut new);
+    copy_annotations(deployment, &mut new);
     new
 }
 

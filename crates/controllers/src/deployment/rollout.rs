@@ -1,12 +1,12 @@
-//! How many replicas each ReplicaSet of a Deployment shall have next: arithmetic only, on numbers that stand in the view.
+//! Computes the next replica count of each ReplicaSet, for rolling updates and for scaling a Deployment.
 use api::injected_bugs::{Bug, injected};
 use api::unstructured::{at, number, share, text};
 use serde_json::Value;
 
-/// One ReplicaSet in numbers.
+/// The replica counts of one ReplicaSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Set {
-    /// What it shall have: changed here.
+pub(crate) struct SetSize {
+    /// `spec.replicas`. The functions of this module change it.
     pub(crate) wanted: i64,
     pub(crate) available: i64,
     /// The annotation `max-replicas` it was last scaled under; 0 if it has none.
@@ -15,16 +15,16 @@ pub(crate) struct Set {
     pub(crate) known_desired: Option<i64>,
 }
 
-/// What the Deployment asks.
+/// The Deployment's replica count and strategy, with percentages resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct RolloutLimits {
     pub(crate) desired: i64,
     pub(crate) surge: i64,
     pub(crate) unavailable: i64,
     pub(crate) recreate: bool,
 }
 
-impl Plan {
+impl RolloutLimits {
     pub(crate) fn read(deployment: &Value) -> Self {
         let desired = number(deployment, "/spec/replicas").unwrap_or(1).max(0);
         let recreate = text(deployment, "/spec/strategy/type") == "Recreate";
@@ -37,64 +37,64 @@ impl Plan {
             return Self { desired, surge: 0, unavailable: desired, recreate };
         }
         let (surge, mut unavailable) = (bound("maxSurge", true), bound("maxUnavailable", false).min(desired));
-        // Both zero could never make a step; validation forbids it, rounding may still yield it.
+        // With both at zero, the rollout could never progress. Validation forbids this, but rounding can cause it.
         if surge == 0 && unavailable == 0 {
             unavailable = 1;
         }
         Self { desired, surge, unavailable, recreate }
     }
 
-    /// The most pods there may be.
-    pub(crate) fn most(self) -> i64 {
+    /// The maximum number of pods.
+    pub(crate) fn max_pods(self) -> i64 {
         if self.desired > 0 { self.desired + self.surge } else { 0 }
     }
 
-    /// The fewest available pods there should be.
-    pub(crate) fn least(self) -> i64 {
+    /// The minimum number of available pods.
+    pub(crate) fn min_available(self) -> i64 {
         (self.desired - self.unavailable).max(0)
     }
 }
 
 /// The replicas with which a new ReplicaSet starts beside `others`.
-pub(crate) fn start(plan: Plan, others: &[Set]) -> i64 {
-    if plan.recreate {
-        return plan.desired;
+pub(crate) fn initial_replicas(limits: RolloutLimits, others: &[SetSize]) -> i64 {
+    if limits.recreate {
+        return limits.desired;
     }
     let total: i64 = others.iter().map(|set| set.wanted).sum();
-    (plan.desired + plan.surge - total).clamp(0, plan.desired)
+    (limits.desired + limits.surge - total).clamp(0, limits.desired)
 }
 
 /// One step of a rolling update. `old` is ordered from the oldest.
-pub(crate) fn roll(plan: Plan, new: &mut Set, old: &mut [Set]) {
-    let total = |old: &[Set], new: &Set| old.iter().map(|set| set.wanted).sum::<i64>() + new.wanted;
-    if new.wanted > plan.desired {
-        new.wanted = plan.desired;
-    } else if new.wanted < plan.desired {
-        let room = (plan.desired + plan.surge - total(old, new)).max(0);
-        let room = if injected(Bug::Surges) { plan.desired } else { room };
-        new.wanted += room.min(plan.desired - new.wanted);
+pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]) {
+    let total = |old: &[SetSize], new: &SetSize| old.iter().map(|set| set.wanted).sum::<i64>() + new.wanted;
+    if new.wanted > limits.desired {
+        new.wanted = limits.desired;
+    } else if new.wanted < limits.desired {
+        let budget = (limits.desired + limits.surge - total(old, new)).max(0);
+        let budget = if injected(Bug::Surges) { limits.desired } else { budget };
+        new.wanted += budget.min(limits.desired - new.wanted);
     }
-    // The new set's missing pods are on their way and count against what the old ones may give up.
+    // Unavailable pods of the new set reduce how far the old sets may be scaled down.
     let missing = (new.wanted - new.available).max(0);
-    let mut may_go = total(old, new) - plan.least() - missing;
+    let mut removable = total(old, new) - limits.min_available() - missing;
     for set in old.iter_mut() {
         let unhealthy = (set.wanted - set.available).max(0);
-        let gone = unhealthy.min(may_go).max(0);
-        set.wanted -= gone;
-        may_go -= gone;
+        let removed = unhealthy.min(removable).max(0);
+        set.wanted -= removed;
+        removable -= removed;
     }
     let available: i64 = old.iter().map(|set| set.available.min(set.wanted)).sum::<i64>() + new.available;
-    let mut spare = (available - plan.least()).max(0);
+    let mut spare = (available - limits.min_available()).max(0);
     for set in old.iter_mut() {
-        let gone = set.wanted.min(spare);
-        set.wanted -= gone;
-        spare -= gone;
+        let removed = set.wanted.min(spare);
+        set.wanted -= removed;
+        spare -= removed;
     }
 }
 
-/// Follows a change of `spec.replicas` (or a pause) without moving the rollout on. `new` is the index of the newest set, if there is one;
-/// `sets` is ordered from the oldest.
-pub(crate) fn scale(plan: Plan, sets: &mut [Set], new: Option<usize>) {
+/// Scales to `spec.replicas` without advancing the rollout. `sets` is sorted oldest first, and `new` is the index of
+/// the set with the current template.
+pub(crate) fn scale(limits: RolloutLimits, sets: &mut [SetSize], new: Option<usize>) {
     let active: Vec<usize> = (0..sets.len()).filter(|at| sets[*at].wanted > 0).collect();
     let only = match &active[..] {
         [] => new.or(sets.len().checked_sub(1)),
@@ -102,29 +102,29 @@ pub(crate) fn scale(plan: Plan, sets: &mut [Set], new: Option<usize>) {
         _ => None,
     };
     if let Some(only) = only {
-        sets[only].wanted = plan.desired;
+        sets[only].wanted = limits.desired;
         return;
     }
     if let Some(new) = new
-        && sets[new].wanted == plan.desired
-        && sets[new].available == plan.desired
-        && sets[new].known_desired == Some(plan.desired)
+        && sets[new].wanted == limits.desired
+        && sets[new].available == limits.desired
+        && sets[new].known_desired == Some(limits.desired)
     {
         for (at, set) in sets.iter_mut().enumerate() {
             set.wanted = if at == new { set.wanted } else { 0 };
         }
         return;
     }
-    if !plan.recreate {
-        share_out(plan, sets, active);
+    if !limits.recreate {
+        scale_proportionally(limits, sets, active);
     }
 }
 
 /// Spreads the change over the active sets in proportion to their size, the remainder to the largest.
-fn share_out(plan: Plan, sets: &mut [Set], mut active: Vec<usize>) {
+fn scale_proportionally(limits: RolloutLimits, sets: &mut [SetSize], mut active: Vec<usize>) {
     let total: i64 = active.iter().map(|at| sets[*at].wanted).sum();
-    let change = plan.most() - total;
-    // Largest first; of equals the newer gets more first and the older loses first.
+    let change = limits.max_pods() - total;
+    // Largest first. Among equal sets, the newer one grows first and the older one shrinks first.
     active.sort_by_key(|at| {
         let order = i64::try_from(*at).unwrap_or(i64::MAX);
         (-sets[*at].wanted, if change > 0 { -order } else { order })
@@ -132,7 +132,7 @@ fn share_out(plan: Plan, sets: &mut [Set], mut active: Vec<usize>) {
     let mut given = 0;
     for at in &active {
         let set = &mut sets[*at];
-        let part = if plan.desired == 0 { -set.wanted } else { proportion(plan, set, total) };
+        let part = if limits.desired == 0 { -set.wanted } else { proportion(limits, set, total) };
         let left = change - given;
         let part = if change > 0 { part.min(left).max(0) } else { part.max(left).min(0) };
         set.wanted += part;
@@ -143,10 +143,10 @@ fn share_out(plan: Plan, sets: &mut [Set], mut active: Vec<usize>) {
     }
 }
 
-/// The set's share of the new size, rounded to the nearest, less what it has.
-fn proportion(plan: Plan, set: &Set, total: i64) -> i64 {
+/// Returns the set's rounded share of the new size minus its current size.
+fn proportion(limits: RolloutLimits, set: &SetSize, total: i64) -> i64 {
     let was = if set.known_max > 0 { set.known_max } else { total.max(1) };
-    let scaled = i128::from(set.wanted) * i128::from(plan.most());
+    let scaled = i128::from(set.wanted) * i128::from(limits.max_pods());
     let rounded = (2 * scaled + i128::from(was)) / (2 * i128::from(was));
     i64::try_from(rounded).unwrap_or(i64::MAX) - set.wanted
 }
@@ -157,40 +157,40 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
-    fn set(wanted: i64, available: i64) -> Set {
-        Set { wanted, available, ..Set::default() }
+    fn set(wanted: i64, available: i64) -> SetSize {
+        SetSize { wanted, available, ..SetSize::default() }
     }
 
-    fn plan(desired: i64, surge: i64, unavailable: i64) -> Plan {
-        Plan { desired, surge, unavailable, recreate: false }
+    fn limits(desired: i64, surge: i64, unavailable: i64) -> RolloutLimits {
+        RolloutLimits { desired, surge, unavailable, recreate: false }
     }
 
     #[test]
     fn defaults_are_a_quarter_up_and_a_quarter_down() {
-        assert_eq!(Plan::read(&json!({"spec": {"replicas": 10}})), plan(10, 3, 2));
+        assert_eq!(RolloutLimits::read(&json!({"spec": {"replicas": 10}})), limits(10, 3, 2));
         let fixed =
             json!({"spec": {"replicas": 2, "strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": "10%"}}}});
-        assert_eq!(Plan::read(&fixed), plan(2, 0, 1));
+        assert_eq!(RolloutLimits::read(&fixed), limits(2, 0, 1));
     }
 
     #[test]
     fn a_roll_goes_on_only_as_pods_become_available() {
         let (mut new, mut old) = (set(0, 0), [set(10, 10)]);
-        roll(plan(10, 3, 2), &mut new, &mut old);
+        roll(limits(10, 3, 2), &mut new, &mut old);
         assert_eq!((new.wanted, old[0].wanted), (3, 8));
-        // Nothing became available: nothing more happens.
+        // No new pod became available, so the old set does not shrink further.
         old[0].available = 8;
         let before = (new.clone(), old.clone());
-        roll(plan(10, 3, 2), &mut new, &mut old);
+        roll(limits(10, 3, 2), &mut new, &mut old);
         assert_eq!(new.wanted, 5);
         assert_eq!(old, before.1);
     }
 
     #[test]
     fn scaling_in_the_middle_of_a_rollout_keeps_the_proportions() {
-        let known = |wanted| Set { known_max: 13, known_desired: Some(10), ..set(wanted, wanted) };
+        let known = |wanted| SetSize { known_max: 13, known_desired: Some(10), ..set(wanted, wanted) };
         let mut sets = [known(8), known(5)];
-        scale(plan(30, 3, 2), &mut sets, Some(1));
+        scale(limits(30, 3, 2), &mut sets, Some(1));
         assert_eq!(sets.iter().map(|set| set.wanted).collect::<Vec<_>>(), [20, 13]);
     }
 
@@ -200,17 +200,17 @@ mod tests {
             desired in 0_i64..30, surge in 0_i64..10, unavailable in 0_i64..10, sizes in proptest::collection::vec((0_i64..20, 0_i64..20), 0..4),
         ) {
             prop_assume!(surge + unavailable > 0);
-            let plan = plan(desired, surge, unavailable.min(desired).max(i64::from(surge == 0)));
-            let mut old: Vec<Set> = sizes.iter().map(|(wanted, available)| set(*wanted, *available.min(wanted))).collect();
-            let mut new = set(start(plan, &old), 0);
+            let limits = limits(desired, surge, unavailable.min(desired).max(i64::from(surge == 0)));
+            let mut old: Vec<SetSize> = sizes.iter().map(|(wanted, available)| set(*wanted, *available.min(wanted))).collect();
+            let mut new = set(initial_replicas(limits, &old), 0);
             for _ in 0..400 {
-                let total = |new: &Set, old: &[Set]| old.iter().map(|set| set.wanted).sum::<i64>() + new.wanted;
-                let available = |new: &Set, old: &[Set]| old.iter().map(|set| set.available.min(set.wanted)).sum::<i64>() + new.available.min(new.wanted);
+                let total = |new: &SetSize, old: &[SetSize]| old.iter().map(|set| set.wanted).sum::<i64>() + new.wanted;
+                let available = |new: &SetSize, old: &[SetSize]| old.iter().map(|set| set.available.min(set.wanted)).sum::<i64>() + new.available.min(new.wanted);
                 let (pods, serving) = (total(&new, &old), available(&new, &old));
-                roll(plan, &mut new, &mut old);
+                roll(limits, &mut new, &mut old);
                 prop_assert!(total(&new, &old) <= pods.max(desired + surge));
-                prop_assert!(available(&new, &old) >= serving.min(plan.least()), "{new:?} {old:?}");
-                // Every pod of the new set becomes available; old ones stop being so only when told to go.
+                prop_assert!(available(&new, &old) >= serving.min(limits.min_available()), "{new:?} {old:?}");
+                // All new pods become available. Old pods stay available until their set is scaled down.
                 new.available = new.wanted;
                 for set in &mut old {
                     set.available = set.available.min(set.wanted);
@@ -223,9 +223,9 @@ mod tests {
         #[test]
         fn scaling_reaches_the_size_it_may_have(desired in 1_i64..100, surge in 1_i64..10, a in 1_i64..50, b in 1_i64..50) {
             let mut sets = [set(a, 0), set(b, 0)];
-            let plan = plan(desired, surge, 1);
-            scale(plan, &mut sets, Some(1));
-            prop_assert_eq!(sets[0].wanted + sets[1].wanted, plan.most());
+            let limits = limits(desired, surge, 1);
+            scale(limits, &mut sets, Some(1));
+            prop_assert_eq!(sets[0].wanted + sets[1].wanted, limits.max_pods());
         }
     }
 }

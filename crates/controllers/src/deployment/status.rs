@@ -1,26 +1,26 @@
-//! What a Deployment says of itself: counts, and the conditions Available and Progressing in Kubernetes' words.
-use super::rollout::Plan;
+//! Computes a Deployment's status: replica counts and the conditions `Available` and `Progressing`.
+use super::rollout::RolloutLimits;
 use crate::limits::PROGRESS_SECONDS;
 use api::kinds::conditions::{StatusCondition, find, put, touch};
 use api::revision::Millis;
 use api::unstructured::{flag, number, set, text};
 use serde_json::Value;
 
-/// The sums over its ReplicaSets, as these report them.
+/// Sums over the statuses of the Deployment's ReplicaSets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counts {
+pub(crate) struct DeploymentCounts {
     pub(crate) replicas: i64,
     pub(crate) updated: i64,
     pub(crate) ready: i64,
     pub(crate) available: i64,
-    /// The sum of what the sets shall have.
+    /// The sum of `spec.replicas`.
     pub(crate) wanted: i64,
 }
 
 /// What this decision did about the newest ReplicaSet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Newest {
-    /// There is none, and none shall be (paused before the first).
+pub(crate) enum NewReplicaSet {
+    /// No ReplicaSet has the current template yet, for example because the Deployment is paused.
     None,
     Created(String),
     Found(String),
@@ -29,12 +29,12 @@ pub(crate) enum Newest {
 /// Sets counts and conditions of `deployment`; returns when the progress deadline passes.
 pub(crate) fn put_status(
     deployment: &mut Value,
-    plan: Plan,
-    counts: Counts,
-    newest: &Newest,
+    limits: RolloutLimits,
+    counts: DeploymentCounts,
+    newest: &NewReplicaSet,
     now: Millis,
 ) -> Option<Millis> {
-    let old = Counts {
+    let old = DeploymentCounts {
         replicas: number(deployment, "/status/replicas").unwrap_or(0),
         updated: number(deployment, "/status/updatedReplicas").unwrap_or(0),
         ready: number(deployment, "/status/readyReplicas").unwrap_or(0),
@@ -58,12 +58,12 @@ pub(crate) fn put_status(
             api::unstructured::unset(deployment, &["status", member]);
         }
     }
-    put_available(deployment, plan, counts, now);
-    put_progress(deployment, plan, counts, old, newest, now)
+    put_available(deployment, limits, counts, now);
+    put_progress(deployment, limits, counts, old, newest, now)
 }
 
-fn put_available(deployment: &mut Value, plan: Plan, counts: Counts, now: Millis) {
-    let enough = counts.available >= plan.least();
+fn put_available(deployment: &mut Value, limits: RolloutLimits, counts: DeploymentCounts, now: Millis) {
+    let enough = counts.available >= limits.min_available();
     let wanted = if enough {
         StatusCondition {
             kind: "Available",
@@ -82,17 +82,17 @@ fn put_available(deployment: &mut Value, plan: Plan, counts: Counts, now: Millis
     put(deployment, wanted, now, true);
 }
 
-/// Whether the rollout has come to its end.
-pub(crate) fn complete(plan: Plan, counts: Counts) -> bool {
-    counts.updated == plan.desired && counts.replicas == plan.desired && counts.available == plan.desired
+/// Whether the rollout is complete.
+pub(crate) fn complete(limits: RolloutLimits, counts: DeploymentCounts) -> bool {
+    counts.updated == limits.desired && counts.replicas == limits.desired && counts.available == limits.desired
 }
 
 fn put_progress(
     deployment: &mut Value,
-    plan: Plan,
-    counts: Counts,
-    old: Counts,
-    newest: &Newest,
+    limits: RolloutLimits,
+    counts: DeploymentCounts,
+    old: DeploymentCounts,
+    newest: &NewReplicaSet,
     now: Millis,
 ) -> Option<Millis> {
     let deadline = number(deployment, "/spec/progressDeadlineSeconds").unwrap_or(PROGRESS_SECONDS);
@@ -112,12 +112,12 @@ fn put_progress(
         return None;
     }
     let name = match newest {
-        Newest::None => return None,
-        Newest::Created(name) => {
+        NewReplicaSet::None => return None,
+        NewReplicaSet::Created(name) => {
             progress("True", "NewReplicaSetCreated", format!("Created new replica set \"{name}\""), deployment);
             return due(deployment, deadline);
         }
-        Newest::Found(name) => name,
+        NewReplicaSet::Found(name) => name,
     };
     match reason {
         None => progress("True", "FoundNewReplicaSet", format!("Found new replica set \"{name}\""), deployment),
@@ -133,7 +133,7 @@ fn put_progress(
         || counts.replicas - counts.updated < old.replicas - old.updated
         || counts.ready > old.ready
         || counts.available > old.available;
-    if complete(plan, counts) {
+    if complete(limits, counts) {
         progress(
             "True",
             "NewReplicaSetAvailable",

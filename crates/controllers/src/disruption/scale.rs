@@ -1,4 +1,4 @@
-//! How many pods the controllers of some pods want together. It judges no pod.
+//! Computes a budget's expected pod count from the scale of the pods' controllers.
 use crate::framework::owner_lookup::{OwnerLookup, find};
 use crate::framework::pods::Pod;
 use api::object::Object;
@@ -11,9 +11,10 @@ use store::view::View;
 pub(super) const BUILT_IN: [&str; 4] =
     ["deployments.apps", "replicasets.apps", "statefulsets.apps", "replicationcontrollers"];
 
-/// The replicas of all controllers of `pods`, each counted once. Pods without a controller count for nothing.
+/// Sums the replicas of the distinct controllers of `pods`. Pods without a controller are ignored.
 ///
-/// A pod whose controller is not there, or has no scale, makes it impossible to say: that is told.
+/// # Errors
+/// A controller is missing or has no scale subresource.
 pub(super) fn expected(view: &View, pods: &[Pod]) -> Result<i64, String> {
     let mut scales: BTreeMap<u128, i64> = BTreeMap::new();
     let mut seen = Vec::new();
@@ -24,7 +25,7 @@ pub(super) fn expected(view: &View, pods: &[Pod]) -> Result<i64, String> {
         }
         seen.push(controller.uid);
         let owner = controller_of(&pod.object.value());
-        let OwnerLookup::There(object) = find(view, &pod.object.key.namespace, &owner) else {
+        let OwnerLookup::Found(object) = find(view, &pod.object.key.namespace, &owner) else {
             return Err(format!("found no controllers for pod {:?}", &*pod.object.key.name));
         };
         let object = deployment_of(view, object);
@@ -38,7 +39,7 @@ fn controller_of(value: &Value) -> Value {
     owners.iter().find(|owner| owner["controller"] == true).cloned().unwrap_or_else(|| json!({}))
 }
 
-/// Where a ReplicaSet belongs to a Deployment, that one says how many.
+/// Returns the Deployment that controls a ReplicaSet, or otherwise `object` itself.
 fn deployment_of<'a>(view: &'a View, object: &'a Object) -> &'a Object {
     let of_deployment = &*object.key.resource == "replicasets.apps"
         && object.facet.controller().is_some_and(|owner| &*owner.kind == "Deployment");
@@ -46,7 +47,7 @@ fn deployment_of<'a>(view: &'a View, object: &'a Object) -> &'a Object {
         return object;
     }
     match find(view, &object.key.namespace, &controller_of(&object.value())) {
-        OwnerLookup::There(deployment) => deployment,
+        OwnerLookup::Found(deployment) => deployment,
         _ => object,
     }
 }

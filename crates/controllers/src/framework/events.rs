@@ -1,4 +1,4 @@
-//! Where the Kubernetes Events of controllers go into the view.
+//! Builds the writes for the Kubernetes Events that controllers record.
 use crate::framework::objects::body;
 use api::command::{Change, Condition, Write};
 use api::event_recorder::KubernetesEvent;
@@ -6,7 +6,7 @@ use api::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 
-/// The write that records `report` about the decoded object `about`; `None` where its namespace takes no new objects.
+/// Creates or updates the Event about the object `about`. Returns `None` if the namespace is missing or terminating.
 pub(crate) fn write(view: &View, about: &Value, report: KubernetesEvent<'_>, now: Millis) -> Option<Write> {
     let key = report.key(about);
     view.get("namespaces", "", &key.namespace).filter(|namespace| namespace.facet.deleting.is_none())?;

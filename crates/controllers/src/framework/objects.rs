@@ -1,19 +1,19 @@
-//! A decoded object made into a body: the one place where controllers meet the kinds' facets, and admission.
+//! Encoding and admission of the objects that controllers write.
 use api::object::Body;
 use serde_json::Value;
 use store::view::View;
 
-/// The body of an object of `resource`; `None` if it cannot be one (too large), which leaves the matter as it is.
+/// Encodes an object of `resource`. Returns `None` if it is too large; the caller then skips the write.
 pub(crate) fn body(resource: &str, value: &Value) -> Option<Body> {
     api::kinds::body(resource, value).ok()
 }
 
-/// Lets admission complete a new object of `resource`, which a refusal calls `called`.
+/// Runs defaulting and admission on a new object of `resource`. Error messages use the name `display_name`.
 ///
 /// # Errors
-/// Why admission does not let it in, as a client would be told it.
-pub(crate) fn admit(view: &View, resource: &str, called: &str, value: &mut Value) -> Result<(), String> {
+/// The message with which admission would reject a client's request.
+pub(crate) fn admit(view: &View, resource: &str, display_name: &str, value: &mut Value) -> Result<(), String> {
     let Some(kind) = api::kinds::builtin().iter().find(|kind| &*kind.resource == resource) else { return Ok(()) };
     api::schema::default(kind, value);
-    api::admission::admit_controller_object(kind, view, called, value).map_err(|status| status.message.clone())
+    api::admission::admit_controller_object(kind, view, display_name, value).map_err(|status| status.message.clone())
 }

@@ -1,4 +1,4 @@
-//! From a kind, as owner references name it, to the resource under which its objects are kept.
+//! Resolves owner references to objects, for built-in and custom kinds.
 use crate::limits::OWNER_NAMESPACES;
 use api::object::Object;
 use api::object::key::Key;
@@ -7,34 +7,34 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-/// The object that `reference` (of an object in `namespace`) names, if it is there under the same uid.
+/// The result of resolving an owner reference by kind, name and uid.
 pub(crate) enum OwnerLookup<'a> {
-    There(&'a Arc<Object>),
-    Gone,
-    /// Nobody knows the kind: it may be there.
+    Found(&'a Arc<Object>),
+    NotFound,
+    /// The kind is unknown, so the owner may exist.
     Unknown,
-    /// An object of the cluster cannot have an owner in a namespace, and is not deleted for want of one.
+    /// A cluster-scoped object refers to a namespaced owner. It must not be garbage collected.
     Invalid,
 }
 
-/// Finds what an owner reference names.
+/// Resolves an owner reference of an object in `namespace`.
 pub(crate) fn find<'a>(view: &'a View, namespace: &str, reference: &Value) -> OwnerLookup<'a> {
     let Some((resource, namespaced)) = resource(view, reference) else { return OwnerLookup::Unknown };
     if namespaced && namespace.is_empty() {
         return OwnerLookup::Invalid;
     }
     let there = view.get(&resource, if namespaced { namespace } else { "" }, text(reference, "/name"));
-    there.filter(|object| is(object, reference)).map_or(OwnerLookup::Gone, OwnerLookup::There)
+    there.filter(|object| is(object, reference)).map_or(OwnerLookup::NotFound, OwnerLookup::Found)
 }
 
-/// Its key, were it there.
+/// Returns the owner's key, whether or not the owner exists.
 pub(crate) fn key(view: &View, namespace: &str, reference: &Value) -> Option<Key> {
     let (resource, namespaced) = resource(view, reference)?;
     let valid = !namespaced || !namespace.is_empty();
     valid.then(|| Key::new(&resource, if namespaced { namespace } else { "" }, text(reference, "/name")))
 }
 
-/// Whether what an owner reference names is in some namespace, of which at most `OWNER_NAMESPACES` are looked at.
+/// Whether the owner exists in any namespace. Searches at most `OWNER_NAMESPACES` namespaces.
 pub(crate) fn anywhere(view: &View, reference: &Value) -> bool {
     let Some((resource, true)) = resource(view, reference) else { return false };
     let mut namespaces = view.namespaces(&resource).take(OWNER_NAMESPACES);
@@ -47,7 +47,7 @@ fn is(object: &Object, reference: &Value) -> bool {
     object.uid.to_string() == text(reference, "/uid")
 }
 
-/// The resource of the kind that an owner reference names, and whether it is namespaced: a built-in one, or of a CustomResourceDefinition.
+/// Returns the resource of the owner's kind, and whether it is namespaced.
 fn resource(view: &View, reference: &Value) -> Option<(String, bool)> {
     let group = text(reference, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
     let kind = text(reference, "/kind");

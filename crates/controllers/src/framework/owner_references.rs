@@ -1,4 +1,4 @@
-//! Who owns whom: owner references made, and the objects a controller owns or may adopt.
+//! Builds and edits owner references, and finds the objects that a controller owns or may adopt.
 use api::facet::Owner;
 use api::object::Object;
 use api::object::key::Key;
@@ -48,11 +48,11 @@ pub(crate) fn with_owner(dependent: &Object, reference: Value) -> Value {
     value
 }
 
-/// `dependent` without the owners whose uid (as printed) `gone` names.
-pub(crate) fn without_owners(dependent: &Object, gone: impl Fn(&str) -> bool) -> Value {
+/// Returns `dependent` without the owners whose uid satisfies the predicate.
+pub(crate) fn without_owners(dependent: &Object, deleted: impl Fn(&str) -> bool) -> Value {
     let mut value = dependent.value();
     let owners = list(&value, "/metadata/ownerReferences");
-    let left: Vec<Value> = owners.iter().filter(|owner| !gone(text(owner, "/uid"))).cloned().collect();
+    let left: Vec<Value> = owners.iter().filter(|owner| !deleted(text(owner, "/uid"))).cloned().collect();
     if left.is_empty() {
         api::unstructured::unset(&mut value, &["metadata", "ownerReferences"]);
     } else {

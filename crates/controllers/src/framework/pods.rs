@@ -1,4 +1,4 @@
-//! Pods as controllers see them: made from a template, and read for what decides whether they count, are ready, or go first.
+//! Reads the pod fields that controllers need, generates names, and builds pods from templates.
 use crate::framework::objects::admit;
 use api::object::{Object, Uid};
 use api::revision::{Millis, Revision};
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
 
-/// What controllers read of a pod, without decoding the rest of it.
+/// The fields of a pod that controllers use. The rest is not decoded.
 #[derive(Clone, Debug)]
 pub(crate) struct Pod {
     pub(crate) object: Arc<Object>,
@@ -23,49 +23,49 @@ pub(crate) struct Pod {
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Seen<'a> {
+struct PodFields<'a> {
     #[serde(borrow)]
-    metadata: SeenMeta<'a>,
+    metadata: MetadataFields<'a>,
     #[serde(borrow)]
-    spec: SeenSpec<'a>,
+    spec: SpecFields<'a>,
     #[serde(borrow)]
-    status: SeenStatus<'a>,
+    status: StatusFields<'a>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct SeenMeta<'a> {
+struct MetadataFields<'a> {
     #[serde(borrow)]
-    annotations: SeenAnnotations<'a>,
+    annotations: AnnotationFields<'a>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct SeenAnnotations<'a> {
+struct AnnotationFields<'a> {
     #[serde(borrow, rename = "controller.kubernetes.io/pod-deletion-cost")]
     cost: std::borrow::Cow<'a, str>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
-struct SeenSpec<'a> {
+struct SpecFields<'a> {
     #[serde(borrow)]
     node_name: std::borrow::Cow<'a, str>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
-struct SeenStatus<'a> {
+struct StatusFields<'a> {
     #[serde(borrow)]
     phase: std::borrow::Cow<'a, str>,
     #[serde(borrow)]
-    conditions: Vec<SeenCondition<'a>>,
-    container_statuses: Vec<SeenContainer>,
+    conditions: Vec<ConditionFields<'a>>,
+    container_statuses: Vec<ContainerFields>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
-struct SeenCondition<'a> {
+struct ConditionFields<'a> {
     #[serde(borrow, rename = "type")]
     kind: std::borrow::Cow<'a, str>,
     #[serde(borrow)]
@@ -75,26 +75,32 @@ struct SeenCondition<'a> {
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
-struct SeenContainer {
+struct ContainerFields {
     restart_count: i64,
 }
 
 impl Pod {
-    /// Reads a pod. One that cannot be read (a client wrote nonsense into it) reads as pending and not ready.
+    /// A pod with malformed fields reads as unbound, unfinished and not ready.
     pub(crate) fn read(object: &Arc<Object>) -> Self {
-        let seen: Seen<'_> = serde_json::from_slice(&object.bytes).unwrap_or_default();
+        let fields: PodFields<'_> = serde_json::from_slice(&object.bytes).unwrap_or_default();
         let ready =
-            seen.status.conditions.iter().find(|condition| condition.kind == "Ready" && condition.status == "True");
+            fields.status.conditions.iter().find(|condition| condition.kind == "Ready" && condition.status == "True");
         let ready = ready.map(|condition| {
             condition.last_transition_time.as_deref().and_then(Millis::parse).unwrap_or(object.created)
         });
         Self {
             object: object.clone(),
-            node: seen.spec.node_name.into_owned(),
-            phase: seen.status.phase.into_owned(),
+            node: fields.spec.node_name.into_owned(),
+            phase: fields.status.phase.into_owned(),
             ready,
-            restarts: seen.status.container_statuses.iter().map(|container| container.restart_count).max().unwrap_or(0),
-            cost: seen.metadata.annotations.cost.parse().unwrap_or(0),
+            restarts: fields
+                .status
+                .container_statuses
+                .iter()
+                .map(|container| container.restart_count)
+                .max()
+                .unwrap_or(0),
+            cost: fields.metadata.annotations.cost.parse().unwrap_or(0),
         }
     }
 
@@ -114,11 +120,11 @@ impl Pod {
     }
 }
 
-/// Letters and digits of which no unlucky word is made (those of apimachinery's `rand.String`).
+/// The alphabet of apimachinery's `rand.String`. It has no vowels, to avoid offensive words.
 const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 
-/// `length` letters from `parts`: the same for the same parts, for ever.
-pub(crate) fn letters(parts: &[&[u8]], length: usize) -> String {
+/// Hashes `parts` to `length` characters. The result must stay the same in all versions.
+pub(crate) fn hash_suffix(parts: &[&[u8]], length: usize) -> String {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
         hasher.update(&(part.len() as u64).to_le_bytes());
@@ -130,21 +136,22 @@ pub(crate) fn letters(parts: &[&[u8]], length: usize) -> String {
     bytes.iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
 }
 
-/// A free name `{stem}{5 letters}`: from the owner, the revision read and a count, so that a replay gives the same.
-pub(crate) fn free_name(
+/// Generates an unused name: `prefix` plus five characters. They depend on the owner, the view's revision and `count`, so
+/// a replay gives the same name.
+pub(crate) fn generate_name(
     view: &View,
     resource: &str,
     namespace: &str,
-    stem: &str,
+    prefix: &str,
     owner: Uid,
     count: &mut u64,
 ) -> String {
-    // A pod's name is also its host name's source; generateName's own limit is 63 - 5.
-    let stem: String = stem.chars().take(58).collect();
+    // A pod's name becomes its host name, so the prefix has at most 63 - 5 characters, as with `generateName`.
+    let prefix: String = prefix.chars().take(58).collect();
     loop {
         let Revision(revision) = view.revision();
         let parts: [&[u8]; 3] = [&owner.0.to_le_bytes(), &revision.to_le_bytes(), &count.to_le_bytes()];
-        let name = format!("{stem}{}", letters(&parts, 5));
+        let name = format!("{prefix}{}", hash_suffix(&parts, 5));
         *count += 1;
         if view.get(resource, namespace, &name).is_none() {
             return name;
@@ -152,17 +159,17 @@ pub(crate) fn free_name(
     }
 }
 
-/// A pod of `template` in `namespace`, with what the API server would fill in, as admission lets it in. `called` is its name in a refusal.
+/// Builds a pod from `template`, with defaults, admission and the initial status. Error messages use the name `display_name`.
 ///
 /// # Errors
-/// Why admission does not, as a client would be told it.
+/// Admission rejected the pod.
 pub(crate) fn from_template(
     view: &View,
     template: &Value,
     namespace: &str,
     name: &str,
-    stem: &str,
-    called: &str,
+    prefix: &str,
+    display_name: &str,
     owner: Value,
 ) -> Result<Value, String> {
     let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}, "spec": at(template, "/spec")});
@@ -173,11 +180,11 @@ pub(crate) fn from_template(
         }
     }
     set(&mut pod, &["metadata", "name"], name);
-    set(&mut pod, &["metadata", "generateName"], stem);
+    set(&mut pod, &["metadata", "generateName"], prefix);
     set(&mut pod, &["metadata", "namespace"], namespace);
     set(&mut pod, &["metadata", "generation"], 1);
     set(&mut pod, &["metadata", "ownerReferences"], vec![owner]);
-    admit(view, "pods", called, &mut pod)?;
+    admit(view, "pods", display_name, &mut pod)?;
     let status = api::kinds::core::pod::qos::initial_status(at(&pod, "/spec"));
     set(&mut pod, &["status"], status);
     Ok(pod)
@@ -189,9 +196,9 @@ mod tests {
 
     #[test]
     fn letters_are_of_the_alphabet_and_repeat() {
-        let first = letters(&[b"a", b"b"], 10);
-        assert_eq!(first, letters(&[b"a", b"b"], 10));
-        assert_ne!(first, letters(&[b"ab", b""], 10));
+        let first = hash_suffix(&[b"a", b"b"], 10);
+        assert_eq!(first, hash_suffix(&[b"a", b"b"], 10));
+        assert_ne!(first, hash_suffix(&[b"ab", b""], 10));
         assert!(first.bytes().all(|byte| LETTERS.contains(&byte)));
     }
 }

@@ -1,5 +1,6 @@
-//! Quotas where controllers make something: how many there is room for, and the charge in the command that makes it. The charge is added
-//! to every decision in one place, so that no controller can forget it; how to tell of what does not fit is each controller's own matter.
+//! Enforces resource quotas for objects that controllers create.
+//!
+//! `Controller::decision` adds the charge to the command that creates the object, so no controller can forget it.
 use crate::framework::events;
 use crate::limits::QUOTA_RETRY_MILLIS;
 use api::command::{Change, Condition, Write};
@@ -12,6 +13,7 @@ use api::revision::Millis;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 fn quotas(view: &View, namespace: &str) -> Vec<Arc<Object>> {
@@ -21,18 +23,19 @@ fn quotas(view: &View, namespace: &str) -> Vec<Arc<Object>> {
     view.list(RESOURCE, Some(namespace)).cloned().collect()
 }
 
-/// How many objects like `value`, of `wanted`, the quotas of its namespace have room for, and why not for more.
-pub(crate) fn room(view: &View, resource: &str, value: &Value, wanted: usize) -> (usize, Option<String>) {
+/// Returns how many of `wanted` objects like `value` the quotas allow, and the reason if that is fewer.
+pub(crate) fn allowed_count(view: &View, resource: &str, value: &Value, wanted: usize) -> (usize, Option<String>) {
     let namespace = value["metadata"]["namespace"].as_str().unwrap_or_default();
     let quotas = quotas(view, namespace);
     let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
     api::quota::room(&quotas, ChargedObject { resource, old: None, new: value }, wanted, &list)
 }
 
-/// The decision with what it makes charged. A draft for which there is no room is left out, which is told of the object at `key` once,
-/// and tried again after a while.
-pub(crate) fn charged(view: &View, key: &Key, decision: Decision, now: Millis) -> Decision {
-    let makes = |draft: &ProposedCommand| draft.writes.iter().any(|write| made(write).is_some());
+/// Adds quota charges to each command. A command that exceeds a quota is replaced by an Event about the object at
+/// `key`, and is retried later.
+#[must_use]
+pub fn add_charges(Context { view, now, .. }: Context<'_>, key: &Key, decision: Decision) -> Decision {
+    let makes = |draft: &ProposedCommand| draft.writes.iter().any(|write| created_body(write).is_some());
     if !decision.drafts.iter().any(makes) {
         return decision;
     }
@@ -43,31 +46,31 @@ pub(crate) fn charged(view: &View, key: &Key, decision: Decision, now: Millis) -
                 draft.writes.extend(charges);
                 all.drafts.push(draft);
             }
-            Err(why) => {
+            Err(error) => {
                 all.wake(Millis(now.0.saturating_add(QUOTA_RETRY_MILLIS)));
-                all.push(told(view, key, &why, now), why);
+                all.push(record_rejection(view, key, &error, now), error);
             }
         }
     }
     all
 }
 
-/// A new object with a namespace, which may be counted.
-fn made(write: &Write) -> Option<&Body> {
+/// Returns the body if the write creates a namespaced object.
+fn created_body(write: &Write) -> Option<&Body> {
     match (&write.change, write.condition) {
         (Change::Put(body), Condition::Absent) if !write.key.namespace.is_empty() => Some(body),
         _ => None,
     }
 }
 
-/// A body decoded. It was made here, so this cannot fail.
+/// Decodes a body. A controller encoded it, so this cannot fail.
 fn value(body: &Body) -> Value {
     api::codec::json::value(&body.text).unwrap_or(Value::Null)
 }
 
 fn charges(view: &View, writes: &[Write]) -> Result<Vec<Write>, String> {
     let mut by_namespace: BTreeMap<&str, Vec<&Write>> = BTreeMap::new();
-    for write in writes.iter().filter(|write| made(write).is_some()) {
+    for write in writes.iter().filter(|write| created_body(write).is_some()) {
         by_namespace.entry(&write.key.namespace).or_default().push(write);
     }
     let mut all = Vec::new();
@@ -76,7 +79,7 @@ fn charges(view: &View, writes: &[Write]) -> Result<Vec<Write>, String> {
         if quotas.is_empty() {
             continue;
         }
-        let values: Vec<Value> = writes.iter().filter_map(|write| made(write)).map(value).collect();
+        let values: Vec<Value> = writes.iter().filter_map(|write| created_body(write)).map(value).collect();
         let taken = writes.iter().zip(&values);
         let taken: Vec<ChargedObject<'_>> =
             taken.map(|(write, new)| ChargedObject { resource: &write.key.resource, old: None, new }).collect();
@@ -86,10 +89,10 @@ fn charges(view: &View, writes: &[Write]) -> Result<Vec<Write>, String> {
     Ok(all)
 }
 
-/// Tells of the object what it could not make, unless that has been told.
-fn told(view: &View, key: &Key, why: &str, now: Millis) -> Vec<Write> {
+/// Records a `FailedCreate` Event about the object at `key`, unless it already exists.
+fn record_rejection(view: &View, key: &Key, error: &str, now: Millis) -> Vec<Write> {
     let Some(about) = view.get_key(key).map(|object| object.value()) else { return Vec::new() };
-    let message = format!("Error creating: forbidden: {why}");
+    let message = format!("Error creating: forbidden: {error}");
     let report =
         KubernetesEvent { component: "resourcequota", warning: true, reason: "FailedCreate", message: &message };
     if view.get_key(&report.key(&about)).is_some() {

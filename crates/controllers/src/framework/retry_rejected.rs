@@ -1,14 +1,14 @@
-//! When something changes by which admission judges, whoever was refused may try again: which objects of a kind that concerns.
+//! Requeues workloads when an input of admission changes, so that rejected pods are retried.
 use api::object::key::Key;
 use api::watch_event::{EventType, WatchEvent};
 use store::view::View;
 
-/// The objects of `resource` whose pods admission may judge otherwise after this event.
+/// Returns the objects of `resource` whose pods admission may treat differently after this event.
 pub(crate) fn keys(event: &WatchEvent, view: &View, resource: &str) -> Vec<Key> {
     let key = &event.object.key;
     let namespace = match &*key.resource {
         "limitranges" | "serviceaccounts" => Some(&*key.namespace),
-        // What its pods may do is said by labels.
+        // The namespace's labels set the pod security level.
         "namespaces" if event.act != EventType::Deleted => {
             let before = event.before.as_ref().map(|before| &before.facet.labels);
             if before == Some(&event.object.facet.labels) {

@@ -1,4 +1,4 @@
-//! Which selectors a controller may follow: never one that selects everything, for it would take what is not its own.
+//! Parses selectors for controllers. An empty selector is rejected, because it would match every pod.
 use api::selector::LabelSelector;
 use serde_json::Value;
 

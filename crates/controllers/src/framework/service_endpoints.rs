@@ -1,8 +1,8 @@
-//! Where a Service reaches a pod: what slices and Endpoints have in common.
+//! Resolves a Service's target ports, for EndpointSlices and Endpoints.
 use api::unstructured::{at, list, number, text};
 use serde_json::{Value, json};
 
-/// A Service's port as this pod has it; `None` if it is a name that the pod does not know.
+/// Resolves one Service port for a pod. Returns `None` if the pod lacks the named port.
 pub(crate) fn target(port: &Value, pod: &Value) -> Option<Value> {
     let protocol = Some(text(port, "/protocol")).filter(|name| !name.is_empty()).unwrap_or("TCP");
     let number = match at(port, "/targetPort") {

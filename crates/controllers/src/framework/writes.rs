@@ -1,7 +1,7 @@
-//! The writes controllers make, each under the condition that nobody wrote the object since it was read. Deletion follows the
-//! API's rules: grace for pods that may run, finalizers before removal.
+//! Builds the writes of controllers. Each is conditional on the revision that was read. Deletions respect grace periods
+//! and finalizers, as in the API server.
 use crate::framework::objects::body;
-use crate::limits::{DRAFT_BYTES, GRACE_SECONDS, SWEEP_WRITES};
+use crate::limits::{COMMAND_BYTES, GRACE_SECONDS, SWEEP_WRITES};
 use api::command::{Change, Condition, Write};
 use api::object::Object;
 use api::object::key::Key;
@@ -9,13 +9,13 @@ use api::revision::Millis;
 use api::unstructured::{bump_generation, list, number, set, text, unset};
 use serde_json::Value;
 
-/// A new object; its namespace and name stand in `value`. `None` if it cannot be made into a body.
+/// Creates an object under the namespace and name in `value`. Returns `None` if it cannot be encoded.
 pub(crate) fn create(resource: &str, value: &Value) -> Option<Write> {
     let key = Key::new(resource, text(value, "/metadata/namespace"), text(value, "/metadata/name"));
     Some(Write { key, condition: Condition::Absent, change: Change::Put(body(resource, value)?) })
 }
 
-/// `object` as `value` has it now; `None` if that changes nothing.
+/// Replaces `object` with `value`. Returns `None` if nothing changes or `value` cannot be encoded.
 pub(crate) fn replace(object: &Object, value: &Value) -> Option<Write> {
     let body = body(&object.key.resource, value)?;
     let unchanged = body.text == object.body().text;
@@ -24,7 +24,7 @@ pub(crate) fn replace(object: &Object, value: &Value) -> Option<Write> {
 }
 
 /// About how many bytes a write takes in the log.
-pub(crate) fn weight(write: &Write) -> usize {
+pub(crate) fn size_bytes(write: &Write) -> usize {
     let body = match &write.change {
         Change::Put(body) => body.text.len(),
         Change::Delete => 0,
@@ -32,18 +32,18 @@ pub(crate) fn weight(write: &Write) -> usize {
     body + write.key.namespace.len() + write.key.name.len()
 }
 
-/// The next writes of a sweep: few, and together small enough for one command.
+/// Takes as many writes as one command of a sweep may hold.
 pub(crate) fn batch(writes: &mut dyn Iterator<Item = Write>) -> Vec<Write> {
     let (mut some, mut bytes) = (Vec::new(), 0);
-    while some.len() < SWEEP_WRITES && bytes < DRAFT_BYTES {
+    while some.len() < SWEEP_WRITES && bytes < COMMAND_BYTES {
         let Some(write) = writes.next() else { break };
-        bytes += weight(&write);
+        bytes += size_bytes(&write);
         some.push(write);
     }
     some
 }
 
-/// Takes `object` away at once, whatever its finalizers say.
+/// Removes `object` immediately, ignoring finalizers.
 pub(crate) fn remove(object: &Object) -> Write {
     Write { key: object.key.clone(), condition: Condition::Revision(object.revision), change: Change::Delete }
 }
@@ -57,17 +57,16 @@ pub(crate) fn begin_deletion(object: &Object, finalizer: &str, now: Millis) -> O
     begin(object, object.value(), finalizer, now)
 }
 
-/// The same, and takes `finalizer` from it in the same write.
+/// Like `begin_deletion`, and removes `finalizer` in the same write.
 pub(crate) fn begin_deletion_without(object: &Object, finalizer: &str, now: Millis) -> Option<Write> {
     begin(object, without_finalizer(object.value(), finalizer), "", now)
 }
 
-/// The same, and changes it in the same write to what `value` has now.
+/// Like `begin_deletion`, and replaces the object with `value` in the same write.
 pub(crate) fn begin_deletion_as(object: &Object, value: Value, now: Millis) -> Option<Write> {
     begin(object, value, "", now)
 }
 
-/// Begins the deletion of `object` as `value` has it now.
 fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Option<Write> {
     if object.facet.deleting.is_some() {
         return None;
@@ -91,8 +90,8 @@ fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Opt
     replace(object, &value)
 }
 
-/// Seconds a pod that is deleted now has to stop: none if it runs nowhere or has finished. Without grace it would be gone at once and its
-/// name free while it may run: where names stay, its node must see it end first.
+/// Returns a pod's grace period, which is zero if it is unbound or finished. A StatefulSet's pod gets at least one
+/// second, so its name is not reused before the node confirms the termination.
 fn grace_seconds(object: &Object, pod: &Value) -> i64 {
     if text(pod, "/spec/nodeName").is_empty() || matches!(text(pod, "/status/phase"), "Succeeded" | "Failed") {
         return 0;
@@ -101,8 +100,8 @@ fn grace_seconds(object: &Object, pod: &Value) -> i64 {
     number(pod, "/spec/terminationGracePeriodSeconds").unwrap_or(GRACE_SECONDS).max(i64::from(stays))
 }
 
-/// Takes `finalizer` from `object`; when it was the last and deletion has begun, the object goes too.
-/// A pod within its grace stays: its node takes it away.
+/// Removes `finalizer`, or removes an object that is being deleted if this was its last finalizer. A pod with a grace
+/// period remains until its node removes it.
 pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> {
     let value = without_finalizer(object.value(), finalizer);
     let graceful = number(&value, "/metadata/deletionGracePeriodSeconds").unwrap_or(0) > 0;

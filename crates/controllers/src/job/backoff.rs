@@ -1,5 +1,7 @@
-//! How long a Job waits after its pods have failed: 10 s, doubling to six minutes, anew after each success. Kubernetes' controller keeps
-//! that in memory; here it stands in an annotation of the Job, by the stamps of the log, and no clock of a node counts.
+//! A Job's backoff after pod failures: 10 seconds, doubling up to 6 minutes, and reset by a success.
+//!
+//! Kubernetes keeps this state in memory. Here it is an annotation of the Job, and uses the log's timestamps instead of
+//! a node's clock.
 use crate::limits::{JOB_WAIT_FIRST_MILLIS, JOB_WAIT_MAX_MILLIS};
 use api::revision::Millis;
 use api::unstructured::{annotation, set, unset};
@@ -13,8 +15,8 @@ fn read(job: &Value) -> Option<(u32, Millis)> {
     Some((count.parse().ok()?, Millis::parse(last)?))
 }
 
-/// Notes what was counted at `now`.
-pub(super) fn note(job: &mut Value, succeeded: usize, failed: usize, now: Millis) {
+/// Updates the backoff with the pods counted at `now`.
+pub(super) fn record(job: &mut Value, succeeded: usize, failed: usize, now: Millis) {
     if succeeded > 0 && read(job).is_some() {
         unset(job, &["metadata", "annotations", ANNOTATION]);
         if job["metadata"]["annotations"].as_object().is_some_and(serde_json::Map::is_empty) {
@@ -28,14 +30,14 @@ pub(super) fn note(job: &mut Value, succeeded: usize, failed: usize, now: Millis
     }
 }
 
-/// When the next pod may be made.
+/// Returns when the next pod may be created.
 pub(super) fn due(job: &Value) -> Option<Millis> {
     let (count, last) = read(job)?;
-    Some(Millis(last.0.saturating_add(wait(count))))
+    Some(Millis(last.0.saturating_add(delay_millis(count))))
 }
 
-/// Milliseconds to wait after so many failures.
-pub(super) fn wait(failures: u32) -> u64 {
+/// Returns the delay in milliseconds.
+pub(super) fn delay_millis(failures: u32) -> u64 {
     let doubled = JOB_WAIT_FIRST_MILLIS.saturating_mul(1 << failures.saturating_sub(1).min(32));
     doubled.min(JOB_WAIT_MAX_MILLIS)
 }
@@ -51,14 +53,14 @@ mod tests {
         assert_eq!(due(&job), None);
         let waits: Vec<u64> = (0..8)
             .map(|_| {
-                note(&mut job, 0, 1, Millis(1_500));
+                record(&mut job, 0, 1, Millis(1_500));
                 due(&job).expect("it failed").0 - 1_500
             })
             .collect();
         assert_eq!(waits, [10_000, 20_000, 40_000, 80_000, 160_000, 320_000, 360_000, 360_000]);
-        note(&mut job, 1, 1, Millis(9_000));
+        record(&mut job, 1, 1, Millis(9_000));
         assert_eq!(due(&job), Some(Millis(19_000)));
-        note(&mut job, 1, 0, Millis(9_000));
+        record(&mut job, 1, 0, Millis(9_000));
         assert_eq!(job, json!({"metadata": {"name": "j"}}));
     }
 }

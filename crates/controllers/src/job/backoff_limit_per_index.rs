@@ -1,40 +1,42 @@
-//! Indexes that fail each by itself (`spec.backoffLimitPerIndex`, KEP-3850). How often an index has failed stands in annotations of its
-//! pods: so a failed pod is kept, uncounted, until another takes its place and its count. Nothing is written here.
+//! Evaluates `spec.backoffLimitPerIndex` (KEP-3850).
+//!
+//! The failure count of an index is stored in annotations of its pods. A failed pod therefore keeps its finalizer until
+//! a replacement takes over the count.
 use super::backoff;
-use super::failure_policy::{FailureAction, meaning};
+use super::failure_policy::{FailureAction, action_for};
 use super::pods::JobPod;
-use super::spec::Spec;
+use super::spec::JobSpec;
 use api::object::key::Key;
 use api::revision::Millis;
 use api::unstructured::{annotation, set};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Annotations of a pod: how often its index failed before it, in ways that count and in ways that do not.
+/// Pod annotations with the counted and the ignored earlier failures of the index.
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 const IGNORED: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
-/// Annotation of a failed pod: when that was seen, by the stamps of the log. From then its index waits to be tried again.
+/// The pod annotation with the log time at which the failure was first seen. The backoff of the index starts then.
 const FAILED_AT: &str = "rutter.dev/job-index-failed-at";
 
 /// How often an index has failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tries {
+pub(super) struct IndexFailures {
     failures: u32,
     ignored: u32,
 }
 
-impl Tries {
-    /// Before `pod`.
+impl IndexFailures {
+    /// Reads the failures before `pod` from its annotations.
     fn before(pod: &Value) -> Self {
         let count = |name| annotation(pod, name).parse::<i32>().ok().and_then(|count| u32::try_from(count).ok());
         Self { failures: count(FAILURES).unwrap_or(0), ignored: count(IGNORED).unwrap_or(0) }
     }
 
-    /// With the failure of `own`.
-    pub(super) fn with(job: &Value, own: &JobPod) -> Self {
-        let Self { failures, ignored } = Self::before(&own.pod.object.value());
-        match meaning(job, &own.pod.object) {
-            FailureAction::Ignored => Self { failures, ignored: ignored.saturating_add(1) },
+    /// Returns the counts including the failure of this pod.
+    pub(super) fn with(job: &Value, job_pod: &JobPod) -> Self {
+        let Self { failures, ignored } = Self::before(&job_pod.pod.object.value());
+        match action_for(job, &job_pod.pod.object) {
+            FailureAction::Ignore => Self { failures, ignored: ignored.saturating_add(1) },
             _ => Self { failures: failures.saturating_add(1), ignored },
         }
     }
@@ -43,7 +45,7 @@ impl Tries {
         self.failures.saturating_add(self.ignored)
     }
 
-    /// Writes them into the template of the next pod.
+    /// Writes the counts into the template of the replacement pod.
     pub(super) fn write(self, template: &mut Value) {
         set(template, &["metadata", "annotations", FAILURES], self.failures.to_string());
         if self.ignored > 0 {
@@ -52,67 +54,69 @@ impl Tries {
     }
 }
 
-/// What the pods that have failed say of their indexes.
+/// The effect of the failed pods on their indexes.
 #[derive(Debug, Default)]
-pub(super) struct Sifted {
-    /// Indexes that are not tried again, those known before among them.
+pub(super) struct IndexResults {
+    /// All indexes that will not be retried, including earlier ones.
     pub(super) failed: BTreeSet<usize>,
-    /// Pods to be kept until they are replaced, one an index.
+    /// Failed pods that keep their finalizer until they are replaced, one for each index.
     pub(super) kept: BTreeSet<Key>,
 }
 
-/// Sifts the pods that are still to be counted; `done` are the indexes that have succeeded, `failed` those that were given up before.
-pub(super) fn sift(
+/// Evaluates the uncounted pods. `done` and `failed` are the indexes that had already succeeded or failed.
+pub(super) fn evaluate(
     job: &Value,
-    spec: &Spec,
+    spec: &JobSpec,
     pods: &[JobPod],
     done: &BTreeSet<usize>,
     failed: BTreeSet<usize>,
-) -> Sifted {
-    let mut sifted = Sifted { failed, kept: BTreeSet::new() };
-    let (Some(limit), Some(end)) = (spec.per_index, spec.completions) else { return sifted };
-    let index = |own: &JobPod| own.index.filter(|index| *index < end);
-    let succeeded = pods.iter().filter(|own| own.tracked && own.succeeded()).filter_map(index);
+) -> IndexResults {
+    let mut results = IndexResults { failed, kept: BTreeSet::new() };
+    let (Some(limit), Some(end)) = (spec.per_index, spec.completions) else { return results };
+    let index = |job_pod: &JobPod| job_pod.index.filter(|index| *index < end);
+    let succeeded = pods.iter().filter(|job_pod| job_pod.tracked && job_pod.succeeded()).filter_map(index);
     let done: BTreeSet<usize> = done.iter().copied().chain(succeeded).collect();
-    let active: BTreeSet<usize> = pods.iter().filter(|own| own.pod.active()).filter_map(index).collect();
-    let ended = pods.iter().filter(|own| own.tracked && own.failed(spec.only_failed));
+    let active: BTreeSet<usize> = pods.iter().filter(|job_pod| job_pod.pod.active()).filter_map(index).collect();
+    let ended = pods.iter().filter(|job_pod| job_pod.tracked && job_pod.failed(spec.only_failed));
     let ended: Vec<(usize, &JobPod, Value)> = ended
-        .filter_map(|own| Some((index(own).filter(|index| !done.contains(index))?, own, own.pod.object.value())))
+        .filter_map(|job_pod| {
+            Some((index(job_pod).filter(|index| !done.contains(index))?, job_pod, job_pod.pod.object.value()))
+        })
         .collect();
-    for (index, own, value) in &ended {
-        let too_often = i64::from(Tries::before(value).failures) >= limit;
-        let given_up = match meaning(job, &own.pod.object) {
-            FailureAction::FailsIndex => true,
-            FailureAction::Ignored => false,
-            FailureAction::Counts | FailureAction::FailsJob(_) => too_often,
+    for (index, job_pod, value) in &ended {
+        let too_often = i64::from(IndexFailures::before(value).failures) >= limit;
+        let given_up = match action_for(job, &job_pod.pod.object) {
+            FailureAction::FailIndex => true,
+            FailureAction::Ignore => false,
+            FailureAction::Count | FailureAction::FailJob(_) => too_often,
         };
         if given_up {
-            sifted.failed.insert(*index);
+            results.failed.insert(*index);
         }
     }
     let mut last: BTreeMap<usize, (u32, Millis, &Key)> = BTreeMap::new();
-    for (index, own, value) in &ended {
-        if sifted.failed.contains(index) || active.contains(index) {
+    for (index, job_pod, value) in &ended {
+        if results.failed.contains(index) || active.contains(index) {
             continue;
         }
-        let object = &own.pod.object;
-        let this = (Tries::before(value).all(), object.created, &object.key);
+        let object = &job_pod.pod.object;
+        let this = (IndexFailures::before(value).all(), object.created, &object.key);
         last.entry(*index).and_modify(|last| *last = (*last).max(this)).or_insert(this);
     }
-    sifted.kept = last.into_values().map(|(_, _, key)| key.clone()).collect();
-    sifted
+    results.kept = last.into_values().map(|(_, _, key)| key.clone()).collect();
+    results
 }
 
-/// When the index of a failed pod may be tried again; at `now` it is first seen, if it was not before.
-pub(super) fn due(job: &Value, own: &JobPod, now: Millis) -> Millis {
-    let value = own.pod.object.value();
+/// Returns when the index of a failed pod may be retried. Without a recorded failure time, the backoff starts at `now`.
+pub(super) fn due(job: &Value, job_pod: &JobPod, now: Millis) -> Millis {
+    let value = job_pod.pod.object.value();
     let since = Millis::parse(annotation(&value, FAILED_AT)).unwrap_or(now);
-    Millis(since.0.saturating_add(backoff::wait(Tries::with(job, own).all())))
+    Millis(since.0.saturating_add(backoff::delay_millis(IndexFailures::with(job, job_pod).all())))
 }
 
-/// The failed pod with the note of when that was seen; `None` if it bears it.
-pub(super) fn noted(own: &JobPod, now: Millis) -> Option<Value> {
-    let mut value = own.pod.object.value();
+/// Returns the pod annotated with the failure time, or `None` if it already has one.
+pub(super) fn with_failure_time(job_pod: &JobPod, now: Millis) -> Option<Value> {
+    let mut value = job_pod.pod.object.value();
     if Millis::parse(annotation(&value, FAILED_AT)).is_some() {
         return None;
     }
@@ -128,8 +132,8 @@ mod tests {
     use serde_json::json;
     use std::sync::Arc;
 
-    /// A pod at an index, of a phase, after so many failures, still to be counted or not.
-    fn own(name: &str, index: usize, phase: &str, failures: u32, tracked: bool) -> JobPod {
+    /// Builds a pod whose index failed `failures` times before.
+    fn job_pod(name: &str, index: usize, phase: &str, failures: u32, tracked: bool) -> JobPod {
         let finalizers = if tracked { json!(["batch.kubernetes.io/job-tracking"]) } else { json!([]) };
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "n", "finalizers": finalizers,
                 "labels": {"batch.kubernetes.io/job-completion-index": index.to_string()},
@@ -143,21 +147,21 @@ mod tests {
     fn one_failed_pod_is_kept_for_each_index_that_is_tried_again() {
         let job = json!({"spec": {"completionMode": "Indexed", "completions": 9, "backoffLimitPerIndex": 3}});
         let pods = [
-            own("succeeded-before", 0, "Failed", 0, true),
-            own("succeeded-too", 1, "Failed", 0, true),
-            own("succeeds", 1, "Succeeded", 0, true),
-            own("last-try", 2, "Failed", 3, true),
-            own("given-up-before", 3, "Failed", 0, true),
-            own("has-successor", 4, "Failed", 0, true),
-            own("successor", 4, "Running", 1, true),
-            own("counted", 5, "Failed", 9, false),
-            own("older", 6, "Failed", 1, true),
-            own("newer", 6, "Failed", 2, true),
-            own("outside", 9, "Failed", 9, true),
+            job_pod("succeeded-before", 0, "Failed", 0, true),
+            job_pod("succeeded-too", 1, "Failed", 0, true),
+            job_pod("succeeds", 1, "Succeeded", 0, true),
+            job_pod("last-try", 2, "Failed", 3, true),
+            job_pod("given-up-before", 3, "Failed", 0, true),
+            job_pod("has-successor", 4, "Failed", 0, true),
+            job_pod("successor", 4, "Running", 1, true),
+            job_pod("counted", 5, "Failed", 9, false),
+            job_pod("older", 6, "Failed", 1, true),
+            job_pod("newer", 6, "Failed", 2, true),
+            job_pod("outside", 9, "Failed", 9, true),
         ];
-        let sifted = sift(&job, &Spec::read(&job), &pods, &BTreeSet::from([0]), BTreeSet::from([3]));
-        assert_eq!(sifted.failed, BTreeSet::from([2, 3]));
-        assert_eq!(sifted.kept.iter().map(|key| &*key.name).collect::<Vec<_>>(), ["newer"]);
+        let results = evaluate(&job, &JobSpec::read(&job), &pods, &BTreeSet::from([0]), BTreeSet::from([3]));
+        assert_eq!(results.failed, BTreeSet::from([2, 3]));
+        assert_eq!(results.kept.iter().map(|key| &*key.name).collect::<Vec<_>>(), ["newer"]);
     }
 
     #[test]
@@ -166,7 +170,7 @@ mod tests {
             [("2", 2), ("", 0), ("-1", 0), ("x", 0), ("2147483648", 0), ("2147483647", 2_147_483_647)]
         {
             let pod = json!({"metadata": {"annotations": {FAILURES: text}}});
-            assert_eq!(Tries::before(&pod), Tries { failures, ignored: 0 }, "{text}");
+            assert_eq!(IndexFailures::before(&pod), IndexFailures { failures, ignored: 0 }, "{text}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! What is to become of a Job: it works, waits, ends well or fails. In each decision first all that has ended is counted.
-use super::failure_policy::{FailureAction, meaning};
-use super::reconcile::Turn;
-use super::spec::{completed, foreign};
+//! Reconciles one Job: counts its finished pods, then lets it fail, succeed or continue (upstream: `syncJob`).
+use super::failure_policy::{FailureAction, action_for};
+use super::reconcile::JobSync;
+use super::spec::{managed_elsewhere, with_generated_selector};
 use super::{failure_policy, finish, running, success_policy};
 use crate::framework::selectors;
 use crate::framework::writes::replace;
@@ -13,102 +13,108 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-/// Whether the Job wants to have a pod that is nobody's.
-pub(super) fn takes(job: &Value, pod: &Object) -> bool {
+/// Whether the Job would adopt this orphaned pod.
+pub(super) fn would_adopt(job: &Value, pod: &Object) -> bool {
     let selects = || selectors::read(at(job, "/spec/selector")).is_some_and(|selector| selector.matches(&pod.facet));
-    !foreign(job) && !finish::finished(job) && selects()
+    !managed_elsewhere(job) && !finish::finished(job) && selects()
 }
 
 pub(super) fn decide(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
-    let mut turn = Turn::new(view, object, now);
+    let mut sync = JobSync::new(view, object, now);
     let deleting = object.facet.deleting.is_some();
-    if let Some(completed) = completed(object).filter(|_| !deleting) {
-        return Decision::one(replace(object, &completed).into_iter().collect(), "what its pods are known by");
+    if let Some(completed) = with_generated_selector(object).filter(|_| !deleting) {
+        return Decision::one(
+            replace(object, &completed).into_iter().collect(),
+            "generate the selector and pod labels",
+        );
     }
-    if foreign(&turn.next) {
-        return finish::expire(&turn);
+    if managed_elsewhere(&sync.next) {
+        return finish::expire(&sync);
     }
-    let Some(selector) = selectors::read(at(&turn.next, "/spec/selector")) else { return Decision::idle() };
-    let pods = turn.own(&selector);
-    if finish::finished(&turn.next) {
-        return finish::tidy(turn, &pods);
+    let Some(selector) = selectors::read(at(&sync.next, "/spec/selector")) else { return Decision::idle() };
+    let pods = sync.claim_pods(&selector);
+    if finish::finished(&sync.next) {
+        return finish::clean_up(sync, &pods);
     }
-    if let Some(message) = failure_policy::doom(&turn.next, &pods, turn.spec.only_failed).filter(|_| !deleting) {
-        finish::doom(&mut turn, failure_policy::REASON, &message);
+    if let Some(message) = failure_policy::job_failure(&sync.next, &pods, sync.spec.only_failed).filter(|_| !deleting) {
+        finish::set_failure_target(&mut sync, failure_policy::REASON, &message);
     }
-    if !turn.count(pods) {
-        return turn.report("counts pods, some first");
+    if !sync.count(pods) {
+        return sync.finish("count a batch of finished pods");
     }
     if deleting {
-        turn.settle_all();
-        return turn.report("counts pods while it is deleted");
+        sync.count_waiting();
+        return sync.finish("count the pods of a Job that is being deleted");
     }
-    if let Some((reason, message)) = finish::failing(&turn.next) {
-        finish::fail(&mut turn, &reason, &message);
-        return turn.report(reason);
+    if let Some((reason, message)) = finish::failing(&sync.next) {
+        finish::fail(&mut sync, &reason, &message);
+        return sync.finish(reason);
     }
-    if let Some((reason, message)) = finish::succeeding(&turn.next) {
-        finish::succeed(&mut turn, &reason, &message);
-        return turn.report(reason);
+    if let Some((reason, message)) = finish::succeeding(&sync.next) {
+        finish::succeed(&mut sync, &reason, &message);
+        return sync.finish(reason);
     }
-    running::begin(&mut turn);
-    if let Some((reason, message)) = failure(&mut turn) {
-        finish::fail(&mut turn, reason, message);
-        return turn.report(reason);
+    running::start(&mut sync);
+    if let Some((reason, message)) = failure(&mut sync) {
+        finish::fail(&mut sync, reason, message);
+        return sync.finish(reason);
     }
-    if let Some((reason, message)) = success(&turn) {
-        finish::succeed(&mut turn, reason, &message);
-        return turn.report(reason);
+    if let Some((reason, message)) = success(&sync) {
+        finish::succeed(&mut sync, reason, &message);
+        return sync.finish(reason);
     }
-    let note = running::go_on(&mut turn);
-    turn.report(note)
+    let note = running::manage_pods(&mut sync);
+    sync.finish(note)
 }
 
-/// Why it fails, if it does; else it is looked at again when its time is up.
-fn failure(turn: &mut Turn<'_>) -> Option<(&'static str, &'static str)> {
-    let limit = turn.spec.backoff_limit;
-    let waiting =
-        turn.waiting.values().filter(|own| meaning(&turn.next, &own.pod.object) != FailureAction::Ignored).count();
-    let failed = i64::try_from(turn.failed + waiting).unwrap_or(i64::MAX);
-    // Where containers are run again in their pod, that is counted instead.
+/// Returns the reason and message if the Job must fail. Sets a timer for a deadline in the future.
+fn failure(sync: &mut JobSync<'_>) -> Option<(&'static str, &'static str)> {
+    let limit = sync.spec.backoff_limit;
+    let waiting = sync
+        .waiting
+        .values()
+        .filter(|job_pod| action_for(&sync.next, &job_pod.pod.object) != FailureAction::Ignore)
+        .count();
+    let failed = i64::try_from(sync.failed + waiting).unwrap_or(i64::MAX);
+    // With `restartPolicy: OnFailure`, container restarts count towards the limit.
     let restarts: i64 =
-        if turn.spec.on_failure { turn.active.iter().map(super::pods::JobPod::restarts).sum() } else { 0 };
+        if sync.spec.on_failure { sync.active.iter().map(super::pods::JobPod::restarts).sum() } else { 0 };
     if failed > limit || (restarts > 0 && restarts >= limit) {
         return Some(("BackoffLimitExceeded", "Job has reached the specified backoff limit"));
     }
-    match running::deadline(turn) {
-        Some(due) if due <= turn.now => Some(("DeadlineExceeded", "Job was active longer than specified deadline")),
+    match running::deadline(sync) {
+        Some(due) if due <= sync.now => Some(("DeadlineExceeded", "Job was active longer than specified deadline")),
         due => {
             if let Some(due) = due {
-                turn.wake(due);
+                sync.wake(due);
             }
-            failed_indexes(turn)
+            failed_indexes(sync)
         }
     }
 }
 
-/// Why it fails by what became of its indexes: too many have failed, or all are settled and some not well.
-fn failed_indexes(turn: &Turn<'_>) -> Option<(&'static str, &'static str)> {
-    let failed = turn.lost.len();
-    if failed == 0 || turn.spec.per_index.is_none() {
+/// Returns a reason and message if too many indexes failed, or if all are finished and some failed.
+fn failed_indexes(sync: &JobSync<'_>) -> Option<(&'static str, &'static str)> {
+    let failed = sync.failed_indexes.len();
+    if failed == 0 || sync.spec.per_index.is_none() {
         return None;
     }
-    if turn.spec.max_failed_indexes.is_some_and(|most| failed > most) {
-        let why = "Job has exceeded the specified maximal number of failed indexes";
-        return Some(("MaxFailedIndexesExceeded", why));
+    if sync.spec.max_failed_indexes.is_some_and(|most| failed > most) {
+        let message = "Job has exceeded the specified maximal number of failed indexes";
+        return Some(("MaxFailedIndexesExceeded", message));
     }
-    let settled = failed + turn.done.len();
-    turn.spec.completions.is_some_and(|all| settled >= all).then_some(("FailedIndexes", "Job has failed indexes"))
+    let settled = failed + sync.done.len();
+    sync.spec.completions.is_some_and(|all| settled >= all).then_some(("FailedIndexes", "Job has failed indexes"))
 }
 
-/// Why it has succeeded, if it has.
-fn success(turn: &Turn<'_>) -> Option<(&'static str, String)> {
-    let enough = match turn.spec.completions {
-        Some(completions) => turn.succeeded >= completions,
-        None => turn.succeeded > 0 && turn.active.is_empty(),
+/// Returns the reason and message if the Job has succeeded.
+fn success(sync: &JobSync<'_>) -> Option<(&'static str, String)> {
+    let enough = match sync.spec.completions {
+        Some(completions) => sync.succeeded >= completions,
+        None => sync.succeeded > 0 && sync.active.is_empty(),
     };
-    let end = turn.spec.completions.filter(|_| turn.spec.indexed);
-    let by_policy = end.and_then(|end| success_policy::met(&turn.next, &turn.done, end));
+    let end = sync.spec.completions.filter(|_| sync.spec.indexed);
+    let by_policy = end.and_then(|end| success_policy::met(&sync.next, &sync.done, end));
     let reached = || enough.then(|| ("CompletionsReached", "Reached expected number of succeeded pods".to_owned()));
-    by_policy.map(|why| (success_policy::REASON, why)).or_else(reached)
+    by_policy.map(|message| (success_policy::REASON, message)).or_else(reached)
 }

@@ -1,58 +1,59 @@
-//! What the failure of a pod means to its Job (`spec.podFailurePolicy`, KEP-3329): the first rule that matches says it. It reads a pod
-//! and counts nothing.
+//! Evaluates `spec.podFailurePolicy` (KEP-3329). The first matching rule gives the action for a failed pod.
 use super::pods::JobPod;
 use api::object::Object;
 use api::unstructured::{at, list, text};
 use serde_json::Value;
 
-/// Why a Job fails of whose pods one matched such a rule.
+/// The condition reason of a Job that a `FailJob` rule failed.
 pub(super) const REASON: &str = "PodFailurePolicy";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum FailureAction {
-    /// It counts towards the limits, as without a policy.
-    Counts,
-    /// It was nobody's fault and does not count.
-    Ignored,
-    /// Its index has failed, however often it might be tried.
-    FailsIndex,
-    /// The whole Job has failed; why.
-    FailsJob(String),
+    /// The failure counts towards the backoff limits. This is the default.
+    Count,
+    /// The failure is not counted.
+    Ignore,
+    /// The pod's index fails without further retries.
+    FailIndex,
+    /// The Job fails with this message.
+    FailJob(String),
 }
 
-/// What it means to `job` that `pod` has failed.
-pub(super) fn meaning(job: &Value, pod: &Object) -> FailureAction {
+/// Returns the action for a failed pod.
+pub(super) fn action_for(job: &Value, pod: &Object) -> FailureAction {
     let rules = list(job, "/spec/podFailurePolicy/rules");
     if rules.is_empty() {
-        return FailureAction::Counts;
+        return FailureAction::Count;
     }
     let value = pod.value();
     let called = format!("{}/{}", pod.key.namespace, pod.key.name);
-    let meanings = rules.iter().enumerate().filter_map(|(index, rule)| {
-        let why = matched(rule, &value, &called)?;
+    let actions = rules.iter().enumerate().filter_map(|(index, rule)| {
+        let message = matched(rule, &value, &called)?;
         match text(rule, "/action") {
-            "FailJob" => Some(FailureAction::FailsJob(format!("{why} matching FailJob rule at index {index}"))),
-            "FailIndex" => Some(FailureAction::FailsIndex),
-            "Ignore" => Some(FailureAction::Ignored),
-            "Count" => Some(FailureAction::Counts),
+            "FailJob" => Some(FailureAction::FailJob(format!("{message} matching FailJob rule at index {index}"))),
+            "FailIndex" => Some(FailureAction::FailIndex),
+            "Ignore" => Some(FailureAction::Ignore),
+            "Count" => Some(FailureAction::Count),
             _ => None,
         }
     });
-    meanings.into_iter().next().unwrap_or(FailureAction::Counts)
+    actions.into_iter().next().unwrap_or(FailureAction::Count)
 }
 
-/// Why the Job fails, if one of its pods has failed in such a way.
-pub(super) fn doom(job: &Value, pods: &[JobPod], only_failed: bool) -> Option<String> {
+/// Returns the Job's failure message if a failed pod matches a `FailJob` rule.
+pub(super) fn job_failure(job: &Value, pods: &[JobPod], only_failed: bool) -> Option<String> {
     if list(job, "/spec/podFailurePolicy/rules").is_empty() {
         return None;
     }
-    pods.iter().filter(|own| own.failed(only_failed)).find_map(|own| match meaning(job, &own.pod.object) {
-        FailureAction::FailsJob(why) => Some(why),
-        _ => None,
+    pods.iter().filter(|job_pod| job_pod.failed(only_failed)).find_map(|job_pod| {
+        match action_for(job, &job_pod.pod.object) {
+            FailureAction::FailJob(message) => Some(message),
+            _ => None,
+        }
     })
 }
 
-/// How the rule matches the pod, in Kubernetes' words.
+/// Returns Kubernetes' description of the match, or `None` if the rule does not match.
 fn matched(rule: &Value, pod: &Value, called: &str) -> Option<String> {
     let codes = at(rule, "/onExitCodes");
     if !codes.is_null() {
@@ -72,7 +73,7 @@ fn matched(rule: &Value, pod: &Value, called: &str) -> Option<String> {
     Some(format!("Pod {called} has condition {}", text(condition, "/type")))
 }
 
-/// Name and exit code of a container that has ended, badly, as `codes` ask for it.
+/// Returns a container's name and exit code if the code is not zero and matches `codes`.
 fn exit<'a>(codes: &Value, status: &'a Value) -> Option<(&'a str, i64)> {
     let (name, wanted) = (text(status, "/name"), at(codes, "/containerName"));
     let code = at(status, "/state/terminated/exitCode").as_i64().filter(|code| *code != 0)?;
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    /// How a pod `p` matches `rule` whose container `c` ended with 3 and whose init container `i` with 7.
+    /// Matches `rule` against a pod `p` whose container `c` exited with 3 and whose init container `i` exited with 7.
     fn how(rule: Value) -> Option<String> {
         let ended = |name: &str, code: i64| json!({"name": name, "state": {"terminated": {"exitCode": code}}});
         let pod = json!({"status": {

@@ -1,7 +1,9 @@
-//! How a Job ends. First it is said that it will (`SuccessCriteriaMet`, `FailureTarget`) and its pods are ended; that it has is said
-//! when none of them runs any more (`Complete`, `Failed`). Nothing is counted after that.
+//! Finishes a Job, and deletes it after `ttlSecondsAfterFinished`.
+//!
+//! First the Job gets the condition `SuccessCriteriaMet` or `FailureTarget`, and its active pods are deleted. When no
+//! pod runs any more, it gets `Complete` or `Failed`. No pod is counted after that.
 use super::pods::{JobPod, TRACKING};
-use super::reconcile::Turn;
+use super::reconcile::JobSync;
 use crate::framework::writes::{begin_deletion, drop_finalizer};
 use api::decision::Decision;
 use api::kinds::conditions::{StatusCondition, find, is_true, put};
@@ -13,7 +15,7 @@ const MET: &str = "SuccessCriteriaMet";
 const TARGET: &str = "FailureTarget";
 const FOREGROUND: &str = "foregroundDeletion";
 
-/// Whether it has ended, and whether well.
+/// Returns the condition `Complete` or `Failed`, if one is true.
 fn ended(job: &Value) -> Option<&Value> {
     ["Complete", "Failed"].into_iter().filter(|kind| is_true(job, kind)).find_map(|kind| find(job, kind))
 }
@@ -22,12 +24,12 @@ pub(super) fn finished(job: &Value) -> bool {
     ended(job).is_some()
 }
 
-/// The reason and message with which it was decided that it fails.
+/// Returns the reason and message of `FailureTarget`, if it is true.
 pub(super) fn failing(job: &Value) -> Option<(String, String)> {
     decided(job, TARGET)
 }
 
-/// The reason and message with which it was decided that it has succeeded.
+/// Returns the reason and message of `SuccessCriteriaMet`, if it is true.
 pub(super) fn succeeding(job: &Value) -> Option<(String, String)> {
     decided(job, MET)
 }
@@ -37,76 +39,79 @@ fn decided(job: &Value, kind: &str) -> Option<(String, String)> {
     Some((text(condition, "/reason").to_owned(), text(condition, "/message").to_owned()))
 }
 
-/// Decides that it fails: its pods are ended next.
-pub(super) fn doom(turn: &mut Turn<'_>, reason: &str, message: &str) {
-    if succeeding(&turn.next).is_none() && failing(&turn.next).is_none() {
-        say(turn, TARGET, reason, message);
+/// Sets `FailureTarget`, unless the Job's result is already decided.
+pub(super) fn set_failure_target(sync: &mut JobSync<'_>, reason: &str, message: &str) {
+    if succeeding(&sync.next).is_none() && failing(&sync.next).is_none() {
+        set_condition(sync, TARGET, reason, message);
     }
 }
 
-/// All pods go and count as failed; when they are gone the Job has failed.
-pub(super) fn fail(turn: &mut Turn<'_>, reason: &str, message: &str) {
-    say(turn, TARGET, reason, message);
-    if end_all(turn, true) {
-        say(turn, "Failed", reason, message);
-        turn.tell(true, reason, message);
+/// Deletes the active pods and counts them as failed. Sets `Failed` when all have terminated.
+pub(super) fn fail(sync: &mut JobSync<'_>, reason: &str, message: &str) {
+    set_condition(sync, TARGET, reason, message);
+    if delete_active_pods(sync, true) {
+        set_condition(sync, "Failed", reason, message);
+        sync.record_event(true, reason, message);
     }
 }
 
-/// The pods that are left go and do not count; when they are gone the Job is complete.
-pub(super) fn succeed(turn: &mut Turn<'_>, reason: &str, message: &str) {
-    say(turn, MET, reason, message);
-    if end_all(turn, false) {
-        say(turn, "Complete", reason, message);
-        let now = turn.now.rfc3339();
-        set(&mut turn.next, &["status", "completionTime"], now);
-        turn.tell(false, "Completed", "Job completed");
+/// Deletes the active pods without counting them. Sets `Complete` when all have terminated.
+pub(super) fn succeed(sync: &mut JobSync<'_>, reason: &str, message: &str) {
+    set_condition(sync, MET, reason, message);
+    if delete_active_pods(sync, false) {
+        set_condition(sync, "Complete", reason, message);
+        let now = sync.now.rfc3339();
+        set(&mut sync.next, &["status", "completionTime"], now);
+        sync.record_event(false, "Completed", "Job completed");
     }
 }
 
-fn say(turn: &mut Turn<'_>, kind: &str, reason: &str, message: &str) {
-    put(&mut turn.next, StatusCondition { kind, status: "True", reason, message }, turn.now, false);
+fn set_condition(sync: &mut JobSync<'_>, kind: &str, reason: &str, message: &str) {
+    put(&mut sync.next, StatusCondition { kind, status: "True", reason, message }, sync.now, false);
 }
 
-/// Ends what is active; whether no pod is left that may run.
-fn end_all(turn: &mut Turn<'_>, failed: bool) -> bool {
-    turn.settle_all();
+/// Deletes the active pods. Returns true if no pod can still be running.
+fn delete_active_pods(sync: &mut JobSync<'_>, failed: bool) -> bool {
+    sync.count_waiting();
     let mut names = Vec::new();
-    while !turn.full() {
-        let Some(own) = turn.active.pop() else { break };
-        turn.end(&own, failed);
-        names.push(own.pod.object.key.name.to_string());
+    while !sync.is_full() {
+        let Some(job_pod) = sync.active.pop() else { break };
+        sync.delete_pod(&job_pod, failed);
+        names.push(job_pod.pod.object.key.name.to_string());
     }
-    turn.tell_each("SuccessfulDelete", "Deleted pod", &names);
-    turn.active.is_empty() && turn.ending.is_empty() && turn.waiting.is_empty()
+    sync.record_pod_events("SuccessfulDelete", "Deleted pod", &names);
+    sync.active.is_empty() && sync.terminating.is_empty() && sync.waiting.is_empty()
 }
 
-/// What is left to do about a Job of ours that has ended: no pod is held for it, and in time it goes itself.
-pub(super) fn tidy(mut turn: Turn<'_>, pods: &[JobPod]) -> Decision {
-    for own in pods.iter().filter(|own| own.tracked) {
-        turn.put(drop_finalizer(&own.pod.object, TRACKING));
-        if turn.full() {
+/// Removes the tracking finalizers from the pods of a finished Job, then applies its TTL.
+pub(super) fn clean_up(mut sync: JobSync<'_>, pods: &[JobPod]) -> Decision {
+    for job_pod in pods.iter().filter(|job_pod| job_pod.tracked) {
+        sync.put(drop_finalizer(&job_pod.pod.object, TRACKING));
+        if sync.is_full() {
             break;
         }
     }
-    if turn.begun() {
-        return turn.only("nothing is counted any more");
+    if sync.has_writes() {
+        return sync.finish_without_status("the Job has finished");
     }
-    expire(&turn)
+    expire(&sync)
 }
 
-/// A Job that has ended goes in time, whoever decided about it.
-pub(super) fn expire(turn: &Turn<'_>) -> Decision {
-    let (object, kept) = (turn.object, turn.spec.ttl_seconds);
+/// Deletes a finished Job after its TTL, even if another controller manages it.
+pub(super) fn expire(sync: &JobSync<'_>) -> Decision {
+    let (object, kept) = (sync.object, sync.spec.ttl_seconds);
     if object.facet.deleting.is_some() {
         return Decision::idle();
     }
-    let since = ended(&turn.next).and_then(|ended| Millis::parse(text(ended, "/lastTransitionTime")));
+    let since = ended(&sync.next).and_then(|ended| Millis::parse(text(ended, "/lastTransitionTime")));
     let (Some(since), Some(kept)) = (since, kept) else { return Decision::idle() };
     let due = Millis(since.0.saturating_add(kept.saturating_mul(1_000)));
-    if due > turn.now {
+    if due > sync.now {
         return Decision { wake_at: Some(due), ..Decision::idle() };
     }
-    // Its pods first, as Kubernetes does: a Job of the same name made next then meets none of them.
-    Decision::one(begin_deletion(object, FOREGROUND, turn.now).into_iter().collect(), "kept for long enough")
+    // Foreground deletion, as in Kubernetes: a later Job with the same name finds none of the old pods.
+    Decision::one(
+        begin_deletion(object, FOREGROUND, sync.now).into_iter().collect(),
+        "ttlSecondsAfterFinished has passed",
+    )
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 /// Annotation and label of a pod.
 pub(super) const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
-/// The index of a pod of an Indexed Job; its label says it.
+/// Reads the completion index from a pod's label.
 pub(super) fn of(pod: &Object) -> Option<usize> {
     pod.facet.label(INDEX)?.parse().ok()
 }
 
-/// The indexes below `end` that `text` names. What cannot be read names none.
+/// Parses the indexes below `end`. Malformed parts are ignored.
 pub(super) fn read(text: &str, end: usize) -> BTreeSet<usize> {
     let mut indexes = BTreeSet::new();
     for part in text.split(',') {
@@ -22,7 +22,7 @@ pub(super) fn read(text: &str, end: usize) -> BTreeSet<usize> {
     indexes
 }
 
-/// The shortest text that names them.
+/// Formats indexes with ranges where possible.
 pub(super) fn write(indexes: &BTreeSet<usize>) -> String {
     let mut ranges: Vec<(usize, usize)> = Vec::new();
     for &index in indexes {

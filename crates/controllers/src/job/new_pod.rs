@@ -1,43 +1,44 @@
-//! A new pod of a Job: its template with the finalizer by which it is counted and, in an Indexed Job, its index.
-use super::backoff_limit_per_index::Tries;
+//! Builds a Job's pod from the template, with the tracking finalizer and, for an Indexed Job, the completion index.
+use super::backoff_limit_per_index::IndexFailures;
 use super::indexes::INDEX;
 use super::pods;
 use crate::framework::owner_references::controller_reference;
-use crate::framework::pods::{free_name, from_template};
+use crate::framework::pods::{from_template, generate_name};
 use api::object::Object;
 use api::unstructured::{at, list, set};
 use serde_json::{Value, json};
 use store::view::View;
 
-/// The longest stem of a generated name.
-const STEM: usize = 58;
+/// The maximum length of a generated name's prefix.
+const PREFIX_MAX: usize = 58;
 
-/// The pod with this index and what was tried at it, if it has one; `count` numbers the names drawn in one decision.
+/// Returns the name and value of a new pod. `index` is its completion index with the earlier failures. `count` numbers
+/// the names generated in one decision.
 ///
 /// # Errors
-/// Why admission does not let it in.
+/// Admission rejected the pod.
 pub(super) fn pod(
     view: &View,
     job: &Object,
     value: &Value,
-    index: Option<(usize, Option<Tries>)>,
+    index: Option<(usize, Option<IndexFailures>)>,
     count: &mut u64,
 ) -> Result<(String, Value), String> {
     let mut template = at(value, "/spec/template").clone();
     pods::track(&mut template);
     let name = &*job.key.name;
-    let stem = index.map_or_else(|| format!("{name}-"), |(index, _)| indexed(&mut template, name, index));
+    let prefix = index.map_or_else(|| format!("{name}-"), |(index, _)| indexed(&mut template, name, index));
     if let Some((_, Some(tries))) = index {
         tries.write(&mut template);
     }
     let namespace = &*job.key.namespace;
-    let own = free_name(view, "pods", namespace, &stem, job.uid, count);
+    let pod_name = generate_name(view, "pods", namespace, &prefix, job.uid, count);
     let owner = controller_reference("batch/v1", "Job", job);
-    let pod = from_template(view, &template, namespace, &own, &stem, &format!("{name}-"), owner)?;
-    Ok((own, pod))
+    let pod = from_template(view, &template, namespace, &pod_name, &prefix, &format!("{name}-"), owner)?;
+    Ok((pod_name, pod))
 }
 
-/// Writes the index into the template; gives what the pod's name begins with.
+/// Adds the index to the template and returns the prefix of the pod's name.
 fn indexed(template: &mut Value, job: &str, index: usize) -> String {
     let shown = index.to_string();
     for member in ["annotations", "labels"] {
@@ -61,7 +62,7 @@ fn indexed(template: &mut Value, job: &str, index: usize) -> String {
             set(template, &["spec", member], containers);
         }
     }
-    format!("{}-{shown}-", head(job, STEM - shown.len() - 2))
+    format!("{}-{shown}-", head(job, PREFIX_MAX - shown.len() - 2))
 }
 
 /// The first bytes of a name, which is ASCII.

@@ -1,4 +1,4 @@
-//! The pods of a Job, as it counts them: which still run, which have ended and are still to be counted.
+//! A Job's pods: their state, and the finalizer that marks them as not yet counted.
 use super::indexes;
 use crate::framework::pods::Pod;
 use api::object::Object;
@@ -6,24 +6,24 @@ use api::unstructured::{list, set};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// A pod that has it was not counted yet.
+/// The finalizer of pods that are not counted yet.
 pub(super) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 
 /// One pod of a Job.
 #[derive(Clone, Debug)]
 pub(super) struct JobPod {
     pub(super) pod: Pod,
-    /// It is still to be counted.
+    /// The pod has the tracking finalizer.
     pub(super) tracked: bool,
     pub(super) index: Option<usize>,
 }
 
-/// Whether `pod` has the finalizer of pods that are to be counted.
+/// Whether `pod` has the tracking finalizer.
 pub(super) fn tracked(pod: &Object) -> bool {
     pod.facet.finalizers && list(&pod.value(), "/metadata/finalizers").iter().any(|finalizer| finalizer == TRACKING)
 }
 
-/// Puts the finalizer on.
+/// Adds the tracking finalizer.
 pub(super) fn track(pod: &mut Value) {
     let mut finalizers = list(pod, "/metadata/finalizers").to_vec();
     if !finalizers.iter().any(|finalizer| finalizer == TRACKING) {
@@ -41,11 +41,11 @@ impl JobPod {
         self.pod.phase == "Succeeded"
     }
 
-    /// Whether it will not succeed any more. One whose deletion has begun may never say how it ended; who wants to wait for that
-    /// (`podReplacementPolicy: Failed`) waits only for pods that have begun to run.
+    /// Whether the pod counts as failed. A terminating pod does, because it may never report a result. With
+    /// `only_failed` (`podReplacementPolicy: Failed`), this applies only to terminating pods that are still pending.
     pub(super) fn failed(&self, only_failed: bool) -> bool {
-        let ending = self.pod.object.facet.deleting.is_some() && !self.succeeded();
-        self.pod.phase == "Failed" || (ending && (!only_failed || self.pod.phase == "Pending"))
+        let terminating = self.pod.object.facet.deleting.is_some() && !self.succeeded();
+        self.pod.phase == "Failed" || (terminating && (!only_failed || self.pod.phase == "Pending"))
     }
 
     /// Whether its deletion has begun and its containers have not all ended.
@@ -53,7 +53,7 @@ impl JobPod {
         self.pod.object.facet.deleting.is_some() && !self.pod.finished()
     }
 
-    /// How often its containers were started again.
+    /// The total restart count of the pod's containers.
     pub(super) fn restarts(&self) -> i64 {
         let value = self.pod.object.value();
         let of = |member: &str| -> i64 {
@@ -62,8 +62,8 @@ impl JobPod {
         of("/status/initContainerStatuses") + of("/status/containerStatuses")
     }
 
-    /// Of too many pods those go first that have done least.
-    pub(super) fn standing(&self) -> impl Ord + use<> {
+    /// Ranks pods for scaling down. Pods with the least progress rank lowest and are deleted first.
+    pub(super) fn deletion_rank(&self) -> impl Ord + use<> {
         let pod = &self.pod;
         let younger = std::cmp::Reverse((pod.object.created, pod.object.key.clone()));
         (!pod.node.is_empty(), pod.phase == "Running", pod.ready.is_some(), younger)

@@ -1,9 +1,10 @@
-//! A Job at work: as many pods as it may have and still needs, made, ended, and made again after a while when they failed.
+//! Creates and deletes the pods of an unfinished Job, following parallelism, completions, suspension and backoff
+//! (upstream: `manageJob`).
 use super::backoff;
-use super::backoff_limit_per_index::{self, Tries};
+use super::backoff_limit_per_index::{self, IndexFailures};
 use super::new_pod;
 use super::pods::JobPod;
-use super::reconcile::Turn;
+use super::reconcile::JobSync;
 use crate::framework::writes::{create, replace};
 use crate::limits::BURST_PODS;
 use api::kinds::conditions::{StatusCondition, is_true, put};
@@ -13,152 +14,154 @@ use std::collections::BTreeSet;
 
 const SUSPENDED: &str = "Suspended";
 
-/// Begins, or goes on after a rest: from then on its time counts.
-pub(super) fn begin(turn: &mut Turn<'_>) {
-    if turn.spec.suspended {
+/// Sets `status.startTime` when the Job starts or resumes.
+pub(super) fn start(sync: &mut JobSync<'_>) {
+    if sync.spec.suspended {
         return;
     }
-    let resumes = is_true(&turn.next, SUSPENDED);
+    let resumes = is_true(&sync.next, SUSPENDED);
     if resumes {
         let wanted = StatusCondition { kind: SUSPENDED, status: "False", reason: "JobResumed", message: "Job resumed" };
-        put(&mut turn.next, wanted, turn.now, false);
-        turn.tell(false, "Resumed", "Job resumed");
+        put(&mut sync.next, wanted, sync.now, false);
+        sync.record_event(false, "Resumed", "Job resumed");
     }
-    if resumes || text(&turn.next, "/status/startTime").is_empty() {
-        let now = turn.now.rfc3339();
-        set(&mut turn.next, &["status", "startTime"], now);
+    if resumes || text(&sync.next, "/status/startTime").is_empty() {
+        let now = sync.now.rfc3339();
+        set(&mut sync.next, &["status", "startTime"], now);
     }
 }
 
-/// When its time is up.
-pub(super) fn deadline(turn: &Turn<'_>) -> Option<Millis> {
-    let seconds = turn.spec.deadline_seconds.filter(|_| !turn.spec.suspended)?;
-    let since = Millis::parse(text(&turn.next, "/status/startTime"))?;
+/// Returns when `activeDeadlineSeconds` expires.
+pub(super) fn deadline(sync: &JobSync<'_>) -> Option<Millis> {
+    let seconds = sync.spec.deadline_seconds.filter(|_| !sync.spec.suspended)?;
+    let since = Millis::parse(text(&sync.next, "/status/startTime"))?;
     Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
 }
 
-/// Makes and ends pods until as many are active as shall be.
-pub(super) fn go_on(turn: &mut Turn<'_>) -> String {
-    note_failures(turn);
-    if turn.spec.suspended {
+/// Creates or deletes pods to reach the desired number of active pods. Returns the command's note.
+pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> String {
+    record_failure_times(sync);
+    if sync.spec.suspended {
         let wanted =
             StatusCondition { kind: SUSPENDED, status: "True", reason: "JobSuspended", message: "Job suspended" };
-        if !is_true(&turn.next, SUSPENDED) {
-            turn.tell(false, "Suspended", "Job suspended");
+        if !is_true(&sync.next, SUSPENDED) {
+            sync.record_event(false, "Suspended", "Job suspended");
         }
-        put(&mut turn.next, wanted, turn.now, false);
-        return shed(turn, 0);
+        put(&mut sync.next, wanted, sync.now, false);
+        return delete_surplus(sync, 0);
     }
-    let parallelism = turn.spec.parallelism;
-    let wanted = match turn.spec.completions {
-        Some(completions) => completions.saturating_sub(turn.succeeded).min(parallelism),
-        // Where one pod found the queue empty the others find it so too.
-        None if turn.succeeded > 0 => turn.active.len().min(parallelism),
+    let parallelism = sync.spec.parallelism;
+    let wanted = match sync.spec.completions {
+        Some(completions) => completions.saturating_sub(sync.succeeded).min(parallelism),
+        // In a work queue, one success means that the queue is empty, so no more pods are needed.
+        None if sync.succeeded > 0 => sync.active.len().min(parallelism),
         None => parallelism,
     };
-    let ended = shed(turn, wanted);
-    let there = turn.active.len() + if turn.spec.only_failed { turn.ending.len() } else { 0 };
+    let ended = delete_surplus(sync, wanted);
+    let there = sync.active.len() + if sync.spec.only_failed { sync.terminating.len() } else { 0 };
     if !ended.is_empty() || there >= wanted {
         return ended;
     }
-    // Where each index has a limit of its own, each waits by itself.
-    match backoff::due(&turn.next).filter(|_| turn.spec.per_index.is_none()) {
-        Some(due) if due > turn.now => {
-            turn.wake(due);
+    // With `backoffLimitPerIndex`, each index has its own backoff.
+    match backoff::due(&sync.next).filter(|_| sync.spec.per_index.is_none()) {
+        Some(due) if due > sync.now => {
+            sync.wake(due);
             String::new()
         }
-        _ => format!("create {} of {wanted}", make(turn, (wanted - there).min(BURST_PODS))),
+        _ => format!("create {} of {wanted}", create_pods(sync, (wanted - there).min(BURST_PODS))),
     }
 }
 
-/// From now on the indexes of pods that have failed wait.
-fn note_failures(turn: &mut Turn<'_>) {
-    let noted: Vec<_> = turn
+/// Records the failure time on newly failed pods, which starts the backoff of their indexes.
+fn record_failure_times(sync: &mut JobSync<'_>) {
+    let noted: Vec<_> = sync
         .waiting
         .values()
-        .filter_map(|own| replace(&own.pod.object, &backoff_limit_per_index::noted(own, turn.now)?))
+        .filter_map(|job_pod| {
+            replace(&job_pod.pod.object, &backoff_limit_per_index::with_failure_time(job_pod, sync.now)?)
+        })
         .take(BURST_PODS)
         .collect();
-    noted.into_iter().for_each(|write| turn.put(Some(write)));
+    noted.into_iter().for_each(|write| sync.put(Some(write)));
 }
 
-/// Ends pods until `wanted` are left, and every pod that works at an index that another works at, or that is none.
-fn shed(turn: &mut Turn<'_>, wanted: usize) -> String {
-    let mut pods = std::mem::take(&mut turn.active);
-    pods.sort_by_cached_key(|own| std::cmp::Reverse(own.standing()));
+/// Deletes the pods beyond `wanted`, and pods with a duplicate, finished or invalid index.
+fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> String {
+    let mut pods = std::mem::take(&mut sync.active);
+    pods.sort_by_cached_key(|job_pod| std::cmp::Reverse(job_pod.deletion_rank()));
     let mut taken = BTreeSet::new();
     let mut names = Vec::new();
-    for own in pods {
-        let useful = useful(turn, &own) && own.index.is_none_or(|index| taken.insert(index));
-        if (useful && turn.active.len() < wanted) || turn.full() {
-            turn.active.push(own);
+    for job_pod in pods {
+        let useful = useful(sync, &job_pod) && job_pod.index.is_none_or(|index| taken.insert(index));
+        if (useful && sync.active.len() < wanted) || sync.is_full() {
+            sync.active.push(job_pod);
         } else {
-            turn.end(&own, false);
-            names.push(own.pod.object.key.name.to_string());
+            sync.delete_pod(&job_pod, false);
+            names.push(job_pod.pod.object.key.name.to_string());
         }
     }
-    turn.tell_each("SuccessfulDelete", "Deleted pod", &names);
+    sync.record_pod_events("SuccessfulDelete", "Deleted pod", &names);
     if names.is_empty() { String::new() } else { format!("delete {}, keep {wanted}", names.len()) }
 }
 
-fn useful(turn: &Turn<'_>, own: &JobPod) -> bool {
-    let wants = |index| turn.spec.completions.is_some_and(|end| index < end) && !settled(turn, index);
-    !turn.spec.indexed || own.index.is_some_and(wants)
+fn useful(sync: &JobSync<'_>, job_pod: &JobPod) -> bool {
+    let wants = |index| sync.spec.completions.is_some_and(|end| index < end) && !is_finished(sync, index);
+    !sync.spec.indexed || job_pod.index.is_some_and(wants)
 }
 
-/// Whether nothing is to be tried at the index any more.
-fn settled(turn: &Turn<'_>, index: usize) -> bool {
-    turn.done.contains(&index) || turn.lost.contains(&index)
+/// Whether the index has succeeded or finally failed.
+fn is_finished(sync: &JobSync<'_>, index: usize) -> bool {
+    sync.done.contains(&index) || sync.failed_indexes.contains(&index)
 }
 
-/// Makes as many of `count` pods as fit into one command; gives how many.
-fn make(turn: &mut Turn<'_>, count: usize) -> usize {
-    let namespace = turn.view.get("namespaces", "", &turn.object.key.namespace);
+/// Creates up to `count` pods, limited by the size of a command. Returns the number created.
+fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
+    let namespace = sync.view.get("namespaces", "", &sync.object.key.namespace);
     if namespace.is_some_and(|namespace| namespace.facet.deleting.is_some()) {
         return 0;
     }
-    let mut indexes = free_indexes(turn, count).into_iter();
+    let mut indexes = free_indexes(sync, count).into_iter();
     let (mut names, mut number): (Vec<String>, u64) = (Vec::new(), 0);
     for _ in 0..count {
         let index = indexes.next();
-        if turn.full() || (turn.spec.indexed && index.is_none()) {
+        if sync.is_full() || (sync.spec.indexed && index.is_none()) {
             break;
         }
-        let replaced = index.and_then(|index| turn.waiting.get(&index).cloned());
-        let tries = replaced.as_ref().map(|own| Tries::with(&turn.next, own)).unwrap_or_default();
-        let tries = turn.spec.per_index.map(|_| tries);
+        let replaced = index.and_then(|index| sync.waiting.get(&index).cloned());
+        let tries = replaced.as_ref().map(|job_pod| IndexFailures::with(&sync.next, job_pod)).unwrap_or_default();
+        let tries = sync.spec.per_index.map(|_| tries);
         let index = index.map(|index| (index, tries));
-        let (name, pod) = match new_pod::pod(turn.view, turn.object, &turn.next, index, &mut number) {
-            Ok(made) => made,
-            Err(why) => {
-                turn.refused(&why);
+        let (name, pod) = match new_pod::pod(sync.view, sync.object, &sync.next, index, &mut number) {
+            Ok(created) => created,
+            Err(error) => {
+                sync.retry_later(&error);
                 break;
             }
         };
         if !names.contains(&name) {
-            turn.put(create("pods", &pod));
+            sync.put(create("pods", &pod));
             if let Some(replaced) = replaced {
-                turn.settle(&replaced);
+                sync.count_replaced(&replaced);
             }
             names.push(name);
         }
     }
-    turn.made = names.len();
-    turn.tell_each("SuccessfulCreate", "Created pod", &names);
+    sync.created = names.len();
+    sync.record_pod_events("SuccessfulCreate", "Created pod", &names);
     names.len()
 }
 
-/// The lowest indexes at which nobody works, of these those that need not wait.
-fn free_indexes(turn: &mut Turn<'_>, count: usize) -> Vec<usize> {
-    let end = turn.spec.completions.filter(|_| turn.spec.indexed).unwrap_or(0);
-    let ending = turn.ending.iter().filter(|_| turn.spec.only_failed).copied();
-    let taken: BTreeSet<usize> = turn.active.iter().map(|own| own.index).chain(ending).flatten().collect();
+/// Takes the lowest `count` unfinished indexes without a pod, and returns those that are not in backoff.
+fn free_indexes(sync: &mut JobSync<'_>, count: usize) -> Vec<usize> {
+    let end = sync.spec.completions.filter(|_| sync.spec.indexed).unwrap_or(0);
+    let terminating = sync.terminating.iter().filter(|_| sync.spec.only_failed).copied();
+    let taken: BTreeSet<usize> = sync.active.iter().map(|job_pod| job_pod.index).chain(terminating).flatten().collect();
     let mut free: Vec<usize> =
-        (0..end).filter(|index| !settled(turn, *index) && !taken.contains(index)).take(count).collect();
+        (0..end).filter(|index| !is_finished(sync, *index) && !taken.contains(index)).take(count).collect();
     free.retain(|index| {
-        let due = turn.waiting.get(index).map(|own| backoff_limit_per_index::due(&turn.next, own, turn.now));
-        let later = due.filter(|due| *due > turn.now);
-        later.into_iter().for_each(|due| turn.wake(due));
+        let due = sync.waiting.get(index).map(|job_pod| backoff_limit_per_index::due(&sync.next, job_pod, sync.now));
+        let later = due.filter(|due| *due > sync.now);
+        later.into_iter().for_each(|due| sync.wake(due));
         later.is_none()
     });
     free

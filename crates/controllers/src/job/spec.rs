@@ -1,43 +1,43 @@
-//! What a Job asks for, and the selector and labels by which its pods are known. It reads; of pods it knows nothing.
+//! Reads a Job's spec, and generates its selector and pod labels.
 use api::object::Object;
 use api::unstructured::{at, flag, number, set, text};
 use serde_json::{Value, json};
 
-/// Labels that Kubernetes gives to the pods of a Job: by its uid and by its name, each also as it was called before 1.27.
+/// The pod labels for the Job's uid and name, each also in its form from before Kubernetes 1.27.
 const UID: [&str; 2] = ["batch.kubernetes.io/controller-uid", "controller-uid"];
 const NAME: [&str; 2] = ["batch.kubernetes.io/job-name", "job-name"];
-/// Who decides about a Job that does not say.
-const OURS: &str = "kubernetes.io/job-controller";
+/// The default of `spec.managedBy`.
+const DEFAULT_MANAGER: &str = "kubernetes.io/job-controller";
 
-/// The numbers of a Job's spec.
+/// The fields of a Job's spec that the controller uses.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Spec {
+pub(super) struct JobSpec {
     pub(super) parallelism: usize,
     /// `None`: a work queue, which is done when one pod has succeeded and none is left.
     pub(super) completions: Option<usize>,
     pub(super) backoff_limit: i64,
     /// How often an index may fail; `None`: indexes have no limits of their own.
     pub(super) per_index: Option<i64>,
-    /// So many indexes may fail before the Job does.
+    /// The Job fails when more indexes than this have failed.
     pub(super) max_failed_indexes: Option<usize>,
     pub(super) deadline_seconds: Option<u64>,
     pub(super) ttl_seconds: Option<u64>,
     pub(super) indexed: bool,
     pub(super) suspended: bool,
-    /// A pod is replaced, and counted, when it has failed and not yet when it begins to end.
+    /// A pod is replaced and counted only in phase `Failed`, not while it is terminating.
     pub(super) only_failed: bool,
-    /// Containers that fail are run again in their pod.
+    /// The pods have `restartPolicy: OnFailure`.
     pub(super) on_failure: bool,
 }
 
-impl Spec {
+impl JobSpec {
     pub(super) fn read(job: &Value) -> Self {
         let count = |pointer: &str| number(job, pointer).and_then(|count| usize::try_from(count).ok());
         let seconds = |pointer: &str| number(job, pointer).and_then(|count| u64::try_from(count).ok());
         let (parallelism, completions) = (count("/spec/parallelism"), count("/spec/completions"));
         let indexed = text(job, "/spec/completionMode") == "Indexed";
         let per_index = number(job, "/spec/backoffLimitPerIndex").filter(|_| indexed);
-        // Where each index has a limit of its own, none is meant for all.
+        // With a limit for each index, the overall limit defaults to unlimited.
         let limit = if per_index.is_some() { i64::from(i32::MAX) } else { 6 };
         Self {
             parallelism: parallelism.unwrap_or(1),
@@ -49,7 +49,7 @@ impl Spec {
             ttl_seconds: seconds("/spec/ttlSecondsAfterFinished"),
             indexed,
             suspended: flag(job, "/spec/suspend"),
-            // With a policy about failures one must know how a pod ended, whatever else the Job says.
+            // A pod failure policy needs the pod's final state, regardless of `podReplacementPolicy`.
             only_failed: text(job, "/spec/podReplacementPolicy") == "Failed"
                 || !at(job, "/spec/podFailurePolicy").is_null(),
             on_failure: text(job, "/spec/template/spec/restartPolicy") == "OnFailure",
@@ -57,14 +57,16 @@ impl Spec {
     }
 }
 
-/// Whether another controller decides about this Job.
-pub(super) fn foreign(job: &Value) -> bool {
-    !matches!(text(job, "/spec/managedBy"), "" | OURS)
+/// Whether `spec.managedBy` names another controller.
+pub(super) fn managed_elsewhere(job: &Value) -> bool {
+    !matches!(text(job, "/spec/managedBy"), "" | DEFAULT_MANAGER)
 }
 
-/// The Job with the selector and the labels that nobody chose. They name its uid, which the fold gave when the Job was made: so they
-/// are the first word about it, whoever is its controller, and not admission's.
-pub(super) fn completed(job: &Object) -> Option<Value> {
+/// Returns the Job with a generated selector and pod labels, or `None` if it needs none.
+///
+/// They contain the uid, which is assigned only when the create is applied. So this controller adds them instead of the
+/// API server, even to Jobs that another controller manages.
+pub(super) fn with_generated_selector(job: &Object) -> Option<Value> {
     let mut value = job.value();
     if flag(&value, "/spec/manualSelector") || !value["spec"]["selector"].is_null() {
         return None;
@@ -86,7 +88,7 @@ mod tests {
 
     #[test]
     fn without_completions_it_is_a_work_queue_unless_nothing_is_said() {
-        let spec = |spec: Value| Spec::read(&json!({"spec": spec}));
+        let spec = |spec: Value| JobSpec::read(&json!({"spec": spec}));
         assert_eq!(spec(json!({})).completions, Some(1));
         assert_eq!(spec(json!({"parallelism": 2})).completions, None);
         assert_eq!(spec(json!({"parallelism": 2, "completions": 5})).completions, Some(5));

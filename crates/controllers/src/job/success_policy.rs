@@ -1,13 +1,13 @@
-//! Whether a Job has succeeded before all its indexes have (`spec.successPolicy`, KEP-3998). It looks at indexes, not at pods.
+//! Evaluates `spec.successPolicy` (KEP-3998), which lets a Job succeed before all its indexes have.
 use super::indexes;
 use api::unstructured::{list, number};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The reason of a Job that has succeeded so.
+/// The condition reason of a Job that met its success policy.
 pub(super) const REASON: &str = "SuccessPolicy";
 
-/// Which rule is met, in Kubernetes' words. `done` are the indexes below `end` that have succeeded.
+/// Returns Kubernetes' message for the first rule that is met. `done` holds the succeeded indexes below `end`.
 pub(super) fn met(job: &Value, done: &BTreeSet<usize>, end: usize) -> Option<String> {
     if done.is_empty() {
         return None;
@@ -41,7 +41,7 @@ mod tests {
             (json!([{"succeededIndexes": "0-3"}]), None),
             (json!([{"succeededIndexes": "0-3", "succeededCount": 3}]), Some(0)),
             (json!([{"succeededIndexes": "1-3", "succeededCount": 3}]), None),
-            // Of indexes that there are not none is needed; a rule that names no others says nothing.
+            // Indexes out of range are ignored. A rule with only such indexes never matches.
             (json!([{"succeededIndexes": "2,7-9"}]), Some(0)),
             (json!([{"succeededIndexes": "7-9"}]), None),
             (json!([{"succeededIndexes": "1"}, {"succeededCount": 1}]), Some(1)),

@@ -1,5 +1,6 @@
-//! The volume claims of a StatefulSet's pods: named after template, set and ordinal, made before the pod, and owned as the retention policy
-//! says. It never takes a claim away: that is for the garbage collector, by the owners.
+//! The PersistentVolumeClaims of a StatefulSet's pods, named `<template>-<set>-<ordinal>`.
+//!
+//! The retention policy determines their owner references. The garbage collector deletes them.
 use super::identity::{KIND, RESOURCE as SETS};
 use crate::framework::objects::admit;
 use crate::framework::owner_references::controller_reference;
@@ -13,26 +14,26 @@ use store::view::View;
 
 pub(super) const RESOURCE: &str = "persistentvolumeclaims";
 
-/// What a StatefulSet says of claims.
-pub(super) struct Claims {
+/// A StatefulSet's claim templates and retention policy.
+pub(super) struct ClaimTemplates {
     templates: Vec<Value>,
-    /// They go with the set.
-    go_with_set: bool,
-    /// They go with a pod that is one too many.
-    go_with_pod: bool,
+    /// `whenDeleted: Delete`.
+    delete_with_set: bool,
+    /// `whenScaled: Delete`.
+    delete_with_pod: bool,
 }
 
-impl Claims {
+impl ClaimTemplates {
     pub(super) fn read(value: &Value) -> Self {
         let policy = |when: &str| text(at(value, "/spec/persistentVolumeClaimRetentionPolicy"), when) == "Delete";
         Self {
             templates: list(value, "/spec/volumeClaimTemplates").to_vec(),
-            go_with_set: policy("/whenDeleted"),
-            go_with_pod: policy("/whenScaled"),
+            delete_with_set: policy("/whenDeleted"),
+            delete_with_pod: policy("/whenScaled"),
         }
     }
 
-    /// The claims that the pod of this ordinal has, as they are made.
+    /// Builds the claims for the pod of this ordinal.
     pub(super) fn wanted(&self, owner: &Object, value: &Value, ordinal: u64) -> Vec<Value> {
         let one = |template: &Value| {
             let mut labels = at(template, "/metadata/labels").as_object().cloned().unwrap_or_default();
@@ -46,7 +47,7 @@ impl Claims {
             if !annotations.is_null() {
                 set(&mut claim, &["metadata", "annotations"], annotations.clone());
             }
-            if self.go_with_set {
+            if self.delete_with_set {
                 set(&mut claim, &["metadata", "ownerReferences"], vec![reference(KIND, "apps/v1", owner)]);
             }
             claim
@@ -54,7 +55,7 @@ impl Claims {
         self.templates.iter().map(one).collect()
     }
 
-    /// Gives the pod its claims as volumes; one of the same name in the template gives way.
+    /// Adds the claims to the pod's volumes, replacing volumes with the same names.
     pub(super) fn mount(&self, pod: &mut Value, owner: &Object, ordinal: u64) {
         if self.templates.is_empty() {
             return;
@@ -70,13 +71,13 @@ impl Claims {
         set(pod, &["spec", "volumes"], volumes);
     }
 
-    /// The claim with the owners that the policy wants; `None` if it has them.
-    pub(super) fn owned(&self, claim: &Object, owner: &Object, pod: &Object, condemned: bool) -> Option<Write> {
+    /// Updates the claim's owners to match the retention policy. Returns `None` if no change is needed.
+    pub(super) fn update_owners(&self, claim: &Object, owner: &Object, pod: &Object, condemned: bool) -> Option<Write> {
         if claim.facet.deleting.is_some() {
             return None;
         }
-        let to_pod = self.go_with_pod && condemned;
-        let to_set = self.go_with_set && !to_pod;
+        let to_pod = self.delete_with_pod && condemned;
+        let to_set = self.delete_with_set && !to_pod;
         let has = |uid: u128| claim.facet.owners.iter().any(|owner| owner.uid == uid);
         if has(owner.uid.0) == to_set && has(pod.uid.0) == to_pod {
             return None;
@@ -100,11 +101,11 @@ impl Claims {
     }
 }
 
-/// The write that makes a claim, as admission lets it in.
+/// Runs admission on a claim and returns the write that creates it.
 ///
 /// # Errors
-/// Why admission does not.
-pub(super) fn make(view: &View, mut claim: Value) -> Result<Option<Write>, String> {
+/// Admission rejected the claim.
+pub(super) fn admit_and_create(view: &View, mut claim: Value) -> Result<Option<Write>, String> {
     let name = text(&claim, "/metadata/name").to_owned();
     admit(view, RESOURCE, &name, &mut claim)?;
     Ok(create(RESOURCE, &claim))
@@ -114,7 +115,7 @@ fn name(template: &Value, owner: &Object, ordinal: u64) -> String {
     format!("{}-{}-{ordinal}", text(template, "/metadata/name"), owner.key.name)
 }
 
-/// A reference by which the claim goes with `owner`, and which does not control it.
+/// Returns an owner reference without `controller` and `blockOwnerDeletion`.
 fn reference(kind: &str, version: &str, owner: &Object) -> Value {
     let mut reference = controller_reference(version, kind, owner);
     if let Some(members) = reference.as_object_mut() {
@@ -123,20 +124,20 @@ fn reference(kind: &str, version: &str, owner: &Object) -> Value {
     reference
 }
 
-/// Whether the claim is on its way out: it is being deleted, or belongs to a pod named `pod` that is gone.
-pub(super) fn ends(claim: &Object, pod: &str) -> bool {
+/// Whether the claim is being deleted, or is owned by a previous pod named `pod`.
+pub(super) fn is_stale(claim: &Object, pod: &str) -> bool {
     let of_pod = claim.facet.owners.iter().any(|owner| &*owner.kind == "Pod" && &*owner.name == pod);
     claim.facet.deleting.is_some() || of_pod
 }
 
-/// The StatefulSets that the claim may be of, by its name.
+/// Returns the StatefulSets whose names match the claim's name.
 pub(super) fn claimants(view: &View, claim: &Object) -> Vec<Key> {
-    let Some((stem, ordinal)) = claim.key.name.rsplit_once('-') else { return Vec::new() };
+    let Some((prefix, ordinal)) = claim.key.name.rsplit_once('-') else { return Vec::new() };
     if ordinal.parse::<u64>().is_err() {
         return Vec::new();
     }
     let named = |set: &&std::sync::Arc<Object>| {
-        stem.strip_suffix(&*set.key.name).is_some_and(|rest| rest.len() > 1 && rest.ends_with('-'))
+        prefix.strip_suffix(&*set.key.name).is_some_and(|rest| rest.len() > 1 && rest.ends_with('-'))
     };
     view.list(SETS, Some(&claim.key.namespace)).filter(named).map(|set| set.key.clone()).collect()
 }

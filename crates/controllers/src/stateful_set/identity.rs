@@ -1,4 +1,4 @@
-//! Who a StatefulSet's pod is: its name, ordinal, labels, host name and revision. It decides nothing about when one is made.
+//! The identity of a StatefulSet's pod: name, ordinal, labels, host name and revision.
 use crate::framework::controller_revisions::RevisionOwner;
 use crate::framework::owner_references::controller_reference;
 use crate::framework::pods::from_template;
@@ -7,16 +7,14 @@ use api::unstructured::{set, text};
 use serde_json::Value;
 use store::view::View;
 
-/// The resource and kind of the sets themselves.
 pub(super) const RESOURCE: &str = "statefulsets.apps";
 pub(super) const KIND: &str = "StatefulSet";
-/// How its revisions are kept.
-pub(super) static KEEPER: RevisionOwner =
+pub(super) static REVISION_OWNER: RevisionOwner =
     RevisionOwner { kind: KIND, hash: "controller.kubernetes.io/hash", counts_used: false };
 const NAME: &str = "statefulset.kubernetes.io/pod-name";
 const INDEX: &str = "apps.kubernetes.io/pod-index";
 pub(super) const REVISION: &str = "controller-revision-hash";
-/// What a label's value may have.
+/// The maximum length of a label value.
 pub(super) const LABEL_BYTES_MAX: usize = 63;
 
 /// The set and the ordinal in a pod's name.
@@ -30,15 +28,15 @@ pub(super) fn name(owner: &Object, ordinal: u64) -> String {
     format!("{}-{ordinal}", owner.key.name)
 }
 
-/// The name of the revision that a pod was made of; empty if it says none.
+/// Returns the name of the pod's revision, or an empty string if the label is missing.
 pub(super) fn revision(pod: &Object) -> &str {
     pod.facet.label(REVISION).unwrap_or("")
 }
 
-/// The pod of this ordinal, made of `template`, without the volumes of its claims.
+/// Builds the pod of this ordinal from `template`, without the volumes for its claims.
 ///
 /// # Errors
-/// Why admission does not let it in.
+/// Admission rejected the pod.
 pub(super) fn pod(
     view: &View,
     owner: &Object,
@@ -47,9 +45,9 @@ pub(super) fn pod(
     ordinal: u64,
     revision: &str,
 ) -> Result<Value, String> {
-    let (name, stem) = (name(owner, ordinal), format!("{}-", owner.key.name));
+    let (name, prefix) = (name(owner, ordinal), format!("{}-", owner.key.name));
     let reference = controller_reference("apps/v1", KIND, owner);
-    let mut pod = from_template(view, template, &owner.key.namespace, &name, &stem, &name, reference)?;
+    let mut pod = from_template(view, template, &owner.key.namespace, &name, &prefix, &name, reference)?;
     for (label, of) in [(NAME, &*name), (INDEX, &*ordinal.to_string()), (REVISION, revision)] {
         set(&mut pod, &["metadata", "labels", label], of);
     }
@@ -61,7 +59,7 @@ pub(super) fn pod(
     Ok(pod)
 }
 
-/// The pod with the labels by which Services find it; `None` if it has them.
+/// Returns the pod with its name and index labels restored, or `None` if they are correct.
 pub(super) fn repaired(pod: &Object, ordinal: u64) -> Option<Value> {
     let index = ordinal.to_string();
     if pod.facet.label(NAME) == Some(&*pod.key.name) && pod.facet.label(INDEX) == Some(&*index) {

@@ -1,11 +1,11 @@
-//! What a StatefulSet says of itself: counts, and between which revisions it stands. kubectl waits for it. It writes nothing else.
+//! Computes a StatefulSet's status, which `kubectl rollout status` reads: replica counts and revisions.
 use crate::framework::controller_revisions::History;
 use api::unstructured::{list, number, set};
 use serde_json::{Value, json};
 
-/// Its pods, counted. Those that are being deleted are of no revision any more.
+/// Pod counts. Terminating pods count as neither current nor updated.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Counts {
+pub(super) struct StatefulSetCounts {
     pub(super) wanted: u64,
     pub(super) replicas: usize,
     pub(super) ready: usize,
@@ -14,8 +14,9 @@ pub(super) struct Counts {
     pub(super) updated: usize,
 }
 
-/// Puts the status. A rolling update is over when all wanted pods are of its revision and ready: then that one is the current.
-pub(super) fn put(value: &mut Value, counts: Counts, history: &History, rolls: bool) {
+/// Sets the status. When all pods of a rolling update are updated and ready, the update revision becomes the current
+/// revision.
+pub(super) fn put(value: &mut Value, counts: StatefulSetCounts, history: &History, rolls: bool) {
     let all = usize::try_from(counts.wanted).ok();
     let over = rolls && [counts.updated, counts.ready, counts.replicas].iter().all(|count| Some(*count) == all);
     let (current, count) = if over { (history.update(), counts.updated) } else { (history.current(), counts.current) };

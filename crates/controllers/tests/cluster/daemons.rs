@@ -1,11 +1,11 @@
-//! What tests of DaemonSets share: one set called `d`, and its pods by node.
+//! Test support for a DaemonSet named `d`.
 use super::{Cluster, daemon_set};
 use serde_json::{Value, json};
 
 pub const SETS: &str = "daemonsets.apps";
 pub const REVISIONS: &str = "controllerrevisions.apps";
 
-/// A cluster with so many nodes (`n1`, ...) and the set, changed; nothing is decided yet.
+/// Returns a cluster with the nodes `n1`, ... and the modified DaemonSet, which is not reconciled yet.
 pub fn with(nodes: usize, change: impl FnOnce(&mut Value)) -> Cluster {
     let mut cluster = Cluster::new(nodes);
     let mut value = daemon_set("d");
@@ -14,8 +14,8 @@ pub fn with(nodes: usize, change: impl FnOnce(&mut Value)) -> Cluster {
     cluster
 }
 
-/// The same, at rest.
-pub fn made(nodes: usize, change: impl FnOnce(&mut Value)) -> Cluster {
+/// Like `with`, and runs the cluster until it converges.
+pub fn converged(nodes: usize, change: impl FnOnce(&mut Value)) -> Cluster {
     let mut cluster = with(nodes, change);
     cluster.settle();
     cluster
@@ -111,15 +111,15 @@ pub fn hashes(cluster: &Cluster) -> Vec<String> {
     all
 }
 
-/// Has the pod of this name fail.
+/// Marks the pod as failed.
 pub fn fail(cluster: &mut Cluster, name: &str) {
     cluster.update("pods", "default", name, |pod| {
         pod["status"] = json!({"phase": "Failed", "reason": "OutOfpods"});
     });
 }
 
-pub fn told(cluster: &Cluster, reason: &str) -> Vec<String> {
+pub fn event_messages(cluster: &Cluster, reason: &str) -> Vec<String> {
     let events = cluster.list("events", "default");
-    let told = events.iter().filter(|event| event["reason"] == reason);
-    told.map(|event| event["message"].as_str().unwrap_or_default().to_owned()).collect()
+    let recorded = events.iter().filter(|event| event["reason"] == reason);
+    recorded.map(|event| event["message"].as_str().unwrap_or_default().to_owned()).collect()
 }

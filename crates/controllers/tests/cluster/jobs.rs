@@ -1,4 +1,4 @@
-//! Jobs in scenarios: one that has begun, its pods, how they end, and what it counts. Each scenario file uses a part of it.
+//! Test support for a Job named `w`.
 use super::Cluster;
 use serde_json::{Value, json};
 
@@ -20,14 +20,14 @@ pub fn job(spec: Value) -> Value {
 }
 
 /// A cluster of one node in which a Job has begun.
-pub fn begun(spec: Value) -> Cluster {
+pub fn started(spec: Value) -> Cluster {
     let mut cluster = Cluster::new(1);
     cluster.create(JOBS, job(spec));
     cluster.settle();
     cluster
 }
 
-pub fn w(cluster: &Cluster) -> Value {
+pub fn current_job(cluster: &Cluster) -> Value {
     cluster.get(JOBS, "default", "w").expect("the job")
 }
 
@@ -35,7 +35,7 @@ pub fn name(object: &Value) -> String {
     object["metadata"]["name"].as_str().expect("a name").to_owned()
 }
 
-/// Pods that are at work.
+/// Returns the pods that are neither finished nor terminating.
 pub fn active(cluster: &Cluster) -> Vec<Value> {
     let works = |pod: &Value| {
         pod["metadata"]["deletionTimestamp"].is_null()
@@ -52,7 +52,7 @@ pub fn indexes(cluster: &Cluster) -> Vec<String> {
     indexes
 }
 
-/// Its containers end so; nobody has looked yet.
+/// Sets the pod's phase without running the controllers.
 pub fn end(cluster: &mut Cluster, pod: &Value, phase: &str) {
     cluster.update("pods", "default", &name(pod), |pod| {
         pod["status"]["phase"] = phase.into();
@@ -69,11 +69,11 @@ pub fn end_all(cluster: &mut Cluster, phase: &str) {
 
 /// `[active, succeeded, failed]`.
 pub fn counts(cluster: &Cluster) -> [i64; 3] {
-    let status = w(cluster)["status"].clone();
+    let status = current_job(cluster)["status"].clone();
     ["active", "succeeded", "failed"].map(|member| status[member].as_i64().unwrap_or(0))
 }
 
-pub fn told(cluster: &Cluster) -> Vec<String> {
+pub fn events(cluster: &Cluster) -> Vec<String> {
     let reason = |event: &Value| event["reason"].as_str().unwrap_or("").to_owned();
     cluster
         .list("events", "default")
@@ -83,13 +83,13 @@ pub fn told(cluster: &Cluster) -> Vec<String> {
         .collect()
 }
 
-pub fn held(cluster: &Cluster) -> usize {
+pub fn tracked_pods(cluster: &Cluster) -> usize {
     let holds =
         |pod: &&Value| pod["metadata"]["finalizers"].as_array().is_some_and(|all| all.contains(&json!(TRACKING)));
     cluster.list("pods", "default").iter().filter(holds).count()
 }
 
-/// Its container `c` ends with this code; nobody has looked yet.
+/// Terminates the container `c` with `code`, without running the controllers.
 pub fn exit(cluster: &mut Cluster, pod: &Value, code: i64) {
     end(cluster, pod, if code == 0 { "Succeeded" } else { "Failed" });
     cluster.update("pods", "default", &name(pod), |pod| {
@@ -98,15 +98,15 @@ pub fn exit(cluster: &mut Cluster, pod: &Value, code: i64) {
     });
 }
 
-/// The active pod that works at `index`.
+/// Returns the active pod with this completion index.
 pub fn at_index(cluster: &Cluster, index: &str) -> Value {
     let own = |pod: &Value| pod["metadata"]["labels"]["batch.kubernetes.io/job-completion-index"] == index;
     active(cluster).into_iter().find(own).expect("a pod at that index")
 }
 
-/// What the condition of type `kind` says.
+/// Returns the message of the condition `kind`.
 pub fn message(cluster: &Cluster, kind: &str) -> String {
-    let job = w(cluster);
+    let job = current_job(cluster);
     let mut conditions = job["status"]["conditions"].as_array().into_iter().flatten();
     let found = conditions.find(|condition| condition["type"] == kind).expect("the condition");
     found["message"].as_str().unwrap_or("").to_owned()

@@ -1,5 +1,6 @@
-//! A whole cluster in memory for tests of controllers: the fold, all deciders run to rest, and a pretended kubelet.
-//! Each time it comes to rest it checks that a decision over its own outcome is empty, and that every decision made can be made again.
+//! An in-memory cluster for controller tests: the store, all controllers, and a fake kubelet.
+//!
+//! After each convergence it checks that no controller has more to write, and that every decision is reproducible.
 #![allow(dead_code, reason = "each scenario file uses a part of it")]
 pub mod daemons;
 pub mod jobs;
@@ -13,10 +14,11 @@ use controllers::framework::controller::Controller;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use store::apply::apply;
+use store::context::Context;
 use store::state::State;
 use store::view::View;
 
-/// More decisions than this before rest is a hot loop.
+/// More decisions than this without convergence indicate a hot loop.
 const DECISIONS_MAX: usize = 5_000;
 
 pub struct Cluster {
@@ -39,7 +41,7 @@ pub fn all() -> &'static [Controller] {
 }
 
 impl Cluster {
-    /// A cluster with the standard namespaces and `nodes` ready nodes, at rest.
+    /// Returns a converged cluster with the standard namespaces and `nodes` ready nodes.
     pub fn new(nodes: usize) -> Self {
         let mut cluster = Self {
             state: State::default(),
@@ -114,7 +116,7 @@ impl Cluster {
         assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
     }
 
-    /// Deletes as the API does: at once, or with a finalizer (`orphan`, `foregroundDeletion`), or, of a namespace, by its content first.
+    /// Deletes an object as the API server does. `finalizer` is a finalizer to add, such as `orphan`, or empty.
     pub fn delete(&mut self, resource: &str, namespace: &str, name: &str, finalizer: &str) {
         let object = self.view().get(resource, namespace, name).cloned().expect("the object to delete");
         let graceful = resource == "namespaces" || resource == "pods";
@@ -159,23 +161,23 @@ impl Cluster {
         applied.outcomes.pop().expect("one outcome for one command")
     }
 
-    /// Runs deciders and kubelet until nothing is left to do, then checks that nothing is.
+    /// Runs the controllers and the kubelet until the cluster converges, then checks it.
     pub fn settle(&mut self) {
-        self.settle_deciders();
+        self.run_controllers();
         while self.kubelet() {
-            self.settle_deciders();
+            self.run_controllers();
         }
-        self.check_rest();
+        self.check_converged();
     }
 
-    /// Runs the deciders alone.
-    pub fn settle_deciders(&mut self) {
+    /// Runs the controllers without the kubelet.
+    pub fn run_controllers(&mut self) {
         let mut decisions = 0;
         while let Some((number, key)) = self.queue.pop_first() {
             decisions += 1;
             assert!(decisions < DECISIONS_MAX, "hot loop: {} at {key}", all()[number].name);
             let view = self.view();
-            let decision = all()[number].decision(&view, &key, self.now);
+            let decision = all()[number].decision(Context { view: &view, now: self.now }, &key);
             self.timers.remove(&(number, key.clone()));
             if let Some(at) = decision.wake_at {
                 self.timers.insert((number, key.clone()), at);
@@ -191,8 +193,8 @@ impl Cluster {
         }
     }
 
-    /// Another leads: it knows of no timer and of nothing that happened, and looks at everything.
-    pub fn elect(&mut self) {
+    /// Simulates a leader change: clears the queue and the timers, then queues all keys.
+    pub fn new_leader(&mut self) {
         self.queue.clear();
         self.timers.clear();
         for (number, controller) in all().iter().enumerate() {
@@ -200,22 +202,22 @@ impl Cluster {
         }
     }
 
-    /// A decision over its own outcome is empty, for every controller and key; and every decision can be made again.
-    pub fn check_rest(&mut self) {
+    /// Checks that no controller has more to write for any key, and that every decision is reproducible.
+    pub fn check_converged(&mut self) {
         let view = self.view();
         for controller in all() {
             for key in (controller.all)(&view) {
-                let Decision { drafts, .. } = controller.decision(&view, &key, self.now);
+                let Decision { drafts, .. } = controller.decision(Context { view: &view, now: self.now }, &key);
                 assert!(drafts.is_empty(), "{} is not at rest at {key}: {drafts:?}", controller.name);
             }
         }
         for (number, key, view, now, drafts) in self.made.drain(..) {
-            let again = all()[number].decision(&view, &key, now);
+            let again = all()[number].decision(Context { view: &view, now }, &key);
             assert_eq!(again.drafts, drafts, "{} decides otherwise at {key}", all()[number].name);
         }
     }
 
-    /// Lets time pass: due timers fire in order, and all come to rest between them.
+    /// Advances the time. Timers fire in order, and the cluster converges after each.
     pub fn advance(&mut self, seconds: u64) {
         let end = Millis(self.now.0 + seconds * 1_000);
         while let Some(at) = self.timers.values().min().copied().filter(|at| *at <= end) {
@@ -230,16 +232,6 @@ impl Cluster {
         }
         self.now = end;
         self.settle();
-    }
-
-    /// Another member leads: what was to be looked at is forgotten, and everything is looked at once.
-    pub fn new_leader(&mut self) {
-        self.timers.clear();
-        self.queue.clear();
-        let view = self.view();
-        for (number, controller) in all().iter().enumerate() {
-            self.queue.extend((controller.all)(&view).into_iter().map(|key| (number, key)));
-        }
     }
 
     /// Binds, starts, readies and removes pods, all at once; true if there was anything to do.

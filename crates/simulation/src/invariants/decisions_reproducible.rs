@@ -5,15 +5,16 @@ use crate::evidence::Evidence;
 use api::command::{Command, Write};
 use api::object::key::Key;
 use api::revision::Revision;
-use controllers::framework::controller::Controller;
+use control::controller_manager::reconciler::Reconciler;
 use std::collections::BTreeMap;
+use store::context::Context;
 use store::view::View;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    judge(evidence, &control::wiring::deciders())
+    judge(evidence, &mut Reconciler::builtin())
 }
 
-fn judge(evidence: &Evidence, deciders: &[Controller]) -> Result<(), String> {
+fn judge(evidence: &Evidence, deciders: &mut [Reconciler]) -> Result<(), String> {
     let Some(log) = evidence.members.logs.iter().max_by_key(|log| log.records.len()) else { return Ok(()) };
     let views = &evidence.members.reference.views;
     let mut known: BTreeMap<(u64, String), Vec<Vec<Write>>> = BTreeMap::new();
@@ -43,9 +44,9 @@ fn judge(evidence: &Evidence, deciders: &[Controller]) -> Result<(), String> {
 }
 
 /// Who decided a command, and about which key; `None` where it was no decider.
-fn decided<'a>(command: &Command, deciders: &'a [Controller]) -> Option<(&'a Controller, Key)> {
+fn decided<'a>(command: &Command, deciders: &'a mut [Reconciler]) -> Option<(&'a mut Reconciler, Key)> {
     let (name, key) = command.agent.split_once(' ')?;
-    let decider = deciders.iter().find(|decider| decider.name == name)?;
+    let decider = deciders.iter_mut().find(|decider| decider.name() == name)?;
     let mut parts = key.splitn(3, '/');
     let (resource, second) = (parts.next()?, parts.next()?);
     Some((
@@ -55,13 +56,19 @@ fn decided<'a>(command: &Command, deciders: &'a [Controller]) -> Option<(&'a Con
 }
 
 /// All writes that the decider wants on any view of this revision that was there before the index.
-fn made(decider: &Controller, key: &Key, views: &BTreeMap<u64, View>, read: Revision, before: u64) -> Vec<Vec<Write>> {
+fn made(
+    decider: &mut Reconciler,
+    key: &Key,
+    views: &BTreeMap<u64, View>,
+    read: Revision,
+    before: u64,
+) -> Vec<Vec<Write>> {
     let mut all = Vec::new();
     for view in views.range(..before).rev().map(|(_, view)| view).skip_while(|view| view.revision() > read) {
         if view.revision() < read {
             break;
         }
-        all.extend(decider.decision(view, key, view.time()).drafts.into_iter().map(|draft| draft.writes));
+        all.extend(decider.decide(Context::of(view), key).drafts.into_iter().map(|draft| draft.writes));
     }
     all
 }
@@ -71,14 +78,14 @@ mod tests {
     use super::*;
     use crate::invariants::api_example::{Story, pod};
     use api::decision::Decision;
-    use api::revision::Millis;
+    use controllers::framework::controller::Controller;
 
-    fn nothing(_: &View, _: &Key, _: Millis) -> Decision {
+    fn nothing(_: Context<'_>, _: &Key) -> Decision {
         Decision::idle()
     }
 
     /// Wants what the story's command did: the pod put under `Exists`.
-    fn same(view: &View, key: &Key, _: Millis) -> Decision {
+    fn same(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
         let change = api::command::Change::Put(api::kinds::body("pods", &pod("p", "n1", 1)).expect("a body"));
         let write = Write { key: key.clone(), condition: api::command::Condition::Exists, change };
         if view.get_key(key).is_some() { Decision::one(vec![write], "") } else { Decision::idle() }
@@ -88,9 +95,11 @@ mod tests {
     fn breaks_are_found() {
         let story = Story::default().put("somebody", "pods", pod("p", "", 1));
         let whole = story.put("mover pods/d/p", "pods", pod("p", "n1", 1)).whole();
-        let decider = |decide| Controller { name: "mover", keys: |_, _| Vec::new(), all: |_| Vec::new(), decide };
-        assert_eq!(judge(&whole, &[decider(same)]), Ok(()));
-        assert!(judge(&whole, &[decider(nothing)]).is_err_and(|found| found.contains("cannot be made again")));
-        assert_eq!(judge(&whole, &[]), Ok(()), "nobody decided it");
+        let decider = |decide| {
+            Reconciler::Controller(Controller { name: "mover", keys: |_, _| Vec::new(), all: |_| Vec::new(), decide })
+        };
+        assert_eq!(judge(&whole, &mut [decider(same)]), Ok(()));
+        assert!(judge(&whole, &mut [decider(nothing)]).is_err_and(|found| found.contains("cannot be made again")));
+        assert_eq!(judge(&whole, &mut []), Ok(()), "nobody decided it");
     }
 }

@@ -1,4 +1,4 @@
-//! Whatever becomes of nodes and pods, a DaemonSet comes to rest with one pod on each node that shall have one, and finishes its updates.
+//! Property test: after any changes to nodes and pods, a DaemonSet converges to one updated pod on each eligible node.
 
 use crate::cluster::daemons::*;
 use crate::cluster::{Cluster, node};
@@ -72,12 +72,12 @@ fn take(cluster: &mut Cluster, step: &Step) {
         Step::Image(version) => set_image(cluster, &format!("v{version}")),
         Step::Ready(ready) => cluster.pods_become_ready = ready,
         Step::Wait(seconds) => cluster.advance(seconds),
-        Step::Elect => cluster.elect(),
+        Step::Elect => cluster.new_leader(),
         _ => {}
     }
 }
 
-/// Of each node that is there: whether it shall have a pod, and how many it has that neither ended nor go.
+/// Returns each node's name, whether it is eligible, and its number of active pods.
 fn nodes(cluster: &Cluster) -> Vec<(String, bool, usize)> {
     let shall = |node: &serde_json::Value| {
         node["metadata"]["labels"]["daemons"] == "yes" && node["spec"]["taints"].as_array().is_none_or(Vec::is_empty)
@@ -108,7 +108,7 @@ proptest! {
         cluster.pods_become_ready = true;
         set_image(&mut cluster, "last");
         cluster.settle();
-        // Nodes that went, and failures that are waited for.
+        // Wait for the pod GC and for all backoffs.
         cluster.advance(1_800);
         for (name, shall, pods) in nodes(&cluster) {
             prop_assert!(!shall || pods == 1, "{name} has {pods}");

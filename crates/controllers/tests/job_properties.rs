@@ -1,6 +1,6 @@
-//! Whatever becomes of its pods, a Job with limits and policies comes to an end, and has counted each pod once.
+//! Property test: after any pod results, a Job with limits and policies finishes and has counted each pod once.
 
-use crate::cluster::jobs::{TRACKING, active, begun, counts, end, exit, held, name, w};
+use crate::cluster::jobs::{TRACKING, active, counts, current_job, end, exit, name, started, tracked_pods};
 use crate::cluster::{Cluster, condition};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -51,10 +51,10 @@ fn spec(rules: bool, limit: Option<u64>, most: Option<u64>, succeeds: bool) -> V
 }
 
 fn has(cluster: &Cluster, kind: &str) -> bool {
-    condition(&w(cluster), kind).0 == "True"
+    condition(&current_job(cluster), kind).0 == "True"
 }
 
-/// Takes a step; how many pods have failed in it that count.
+/// Executes a step and returns the number of pod failures that the Job must count.
 fn take(cluster: &mut Cluster, step: &Step, rules: bool) -> i64 {
     let pods = active(cluster);
     let mut failed = 0;
@@ -79,7 +79,7 @@ fn take(cluster: &mut Cluster, step: &Step, rules: bool) -> i64 {
     let others =
         pods.len() - usize::from(matches!(step, Step::Exit(place, _) | Step::Delete(place) if *place < pods.len()));
     cluster.settle();
-    // Pods that the Job ends because it fails count as failed.
+    // Pods that a failing Job deletes count as failed.
     let ended = if !doomed && has(cluster, "FailureTarget") { others } else { 0 };
     failed + i64::try_from(ended).expect("few")
 }
@@ -95,7 +95,7 @@ proptest! {
         succeeds: bool,
         steps in steps(),
     ) {
-        let mut cluster = begun(spec(rules, limit, most, succeeds));
+        let mut cluster = started(spec(rules, limit, most, succeeds));
         let mut failed = 0;
         for step in &steps {
             failed += take(&mut cluster, step, rules);
@@ -109,10 +109,10 @@ proptest! {
             failed += take(&mut cluster, &Step::Advance(400), rules);
             failed += take(&mut cluster, &Step::Exit(0, 0), rules);
         }
-        let job = w(&cluster);
+        let job = current_job(&cluster);
         let (complete, lost) = (has(&cluster, "Complete"), has(&cluster, "Failed"));
         prop_assert!(complete != lost, "{job}");
-        prop_assert_eq!((counts(&cluster)[0], counts(&cluster)[2], held(&cluster)), (0, failed, 0), "{}", job);
+        prop_assert_eq!((counts(&cluster)[0], counts(&cluster)[2], tracked_pods(&cluster)), (0, failed, 0), "{}", job);
         let given_up = !job["status"]["failedIndexes"].as_str().unwrap_or("").is_empty();
         prop_assert!(lost || succeeds || !given_up, "{job}");
     }

@@ -1,4 +1,4 @@
-//! Scenarios of what is born and what goes: namespaces, owners and what they own, lost nodes, old Events.
+//! Tests of object lifecycles: namespaces, garbage collection, unreachable nodes and expiry.
 
 use crate::cluster::{Cluster, condition, deployment, namespace, node, pod, replica_set};
 use api::object::key::Key;
@@ -47,7 +47,7 @@ fn a_cluster_begins_with_what_clients_expect() {
 }
 
 #[test]
-fn what_comes_into_a_namespace_after_its_end_goes_too() {
+fn what_comes_into_a_namespace_after_its_end_is_deleted_too() {
     let mut cluster = Cluster::new(1);
     let mut late = config_map("late", json!([]));
     late["metadata"]["namespace"] = "team".into();
@@ -100,12 +100,12 @@ fn deleting_a_deployment_takes_its_pods_along() {
 }
 
 #[test]
-fn in_the_foreground_the_owner_goes_last() {
+fn in_the_foreground_the_owner_is_deleted_last() {
     let mut cluster = Cluster::new(1);
     cluster.create(DEPLOYMENTS, deployment("web", 2));
     cluster.settle();
     cluster.delete(DEPLOYMENTS, "default", "web", "foregroundDeletion");
-    cluster.settle_deciders();
+    cluster.run_controllers();
     assert!(cluster.get(DEPLOYMENTS, "default", "web").is_some());
     assert_eq!(cluster.list("pods", "default").len(), 2, "the pods are still stopping");
     cluster.settle();
@@ -216,7 +216,7 @@ fn taints(cluster: &Cluster, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn pods_of_a_lost_node_are_replaced_after_their_patience() {
+fn pods_of_a_lost_node_are_replaced_after_their_toleration() {
     let mut cluster = Cluster::new(2);
     cluster.create(SETS, replica_set("web", 4));
     cluster.settle();
@@ -238,7 +238,7 @@ fn pods_of_a_lost_node_are_replaced_after_their_patience() {
     assert!(cluster.list("pods", "default").iter().all(|pod| pod["metadata"]["deletionTimestamp"].is_null()));
     cluster.advance(2);
     assert_eq!((cluster.list("pods", "default").len(), ready(&cluster)), (6, json!(4)));
-    // The node's object goes: its pods go with it.
+    // Deleting the Node deletes its pods.
     cluster.delete("nodes", "", "n1", "");
     cluster.settle();
     assert_eq!(cluster.list("pods", "default").len(), 4);
@@ -317,7 +317,7 @@ fn a_cordoned_node_bears_its_taint() {
 }
 
 #[test]
-fn a_pod_deleted_before_it_had_a_node_is_gone() {
+fn a_pod_deleted_before_it_had_a_node_is_deleted() {
     let mut cluster = Cluster::new(0);
     cluster.create("pods", pod("a", json!({})));
     cluster.settle();
@@ -398,7 +398,7 @@ fn names_go_to_who_waits_for_them() {
 }
 
 #[test]
-fn a_bootstrap_token_goes_when_it_expires() {
+fn a_bootstrap_token_is_deleted_when_it_expires() {
     let mut cluster = Cluster::new(0);
     for (name, kind, expires) in [
         ("bootstrap-token-early0", "bootstrap.kubernetes.io/token", 60),

@@ -1,0 +1,65 @@
+//! One interface for the controllers, which have no state, and the scheduler, whose cache is owned here.
+use api::decision::Decision;
+use api::object::key::Key;
+use api::watch_event::WatchEvent;
+use controllers::framework::controller::Controller;
+use controllers::framework::quota;
+use scheduler::cluster::Cluster;
+use store::context::Context;
+use store::view::View;
+
+/// A controller, or the scheduler with its cache.
+#[derive(Clone, Debug)]
+pub enum Reconciler {
+    Controller(Controller),
+    Scheduler(Cluster),
+}
+
+impl Reconciler {
+    /// Returns all controllers and the scheduler with an empty cache, in the order in which a new leader starts them.
+    #[must_use]
+    pub fn builtin() -> Vec<Self> {
+        let controllers = controllers::all().iter().copied().map(Self::Controller);
+        controllers.chain([Self::Scheduler(Cluster::default())]).collect()
+    }
+
+    /// The first word of `Command::agent` in the log.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Controller(controller) => controller.name,
+            Self::Scheduler(_) => scheduler::NAME,
+        }
+    }
+
+    /// Returns the commands to submit for `key`, including their quota charges.
+    #[must_use]
+    pub fn decide(&mut self, context: Context<'_>, key: &Key) -> Decision {
+        match self {
+            Self::Controller(controller) => controller.decision(context, key),
+            Self::Scheduler(cache) => quota::add_charges(context, key, scheduler::decide(context, cache)),
+        }
+    }
+
+    /// The value of `Command::actor` in the log.
+    pub(super) fn actor(&self) -> Box<str> {
+        match self {
+            Self::Controller(controller) => format!("system:controller:{}", controller.name).into(),
+            Self::Scheduler(_) => "system:kube-scheduler".into(),
+        }
+    }
+
+    pub(super) fn affected_keys(&self, event: &WatchEvent, view: &View) -> Vec<Key> {
+        match self {
+            Self::Controller(controller) => (controller.keys)(event, view),
+            Self::Scheduler(_) => scheduler::keys(event),
+        }
+    }
+
+    pub(super) fn all_keys(&self, view: &View) -> Vec<Key> {
+        match self {
+            Self::Controller(controller) => (controller.all)(view),
+            Self::Scheduler(_) => vec![scheduler::key()],
+        }
+    }
+}
