@@ -61,7 +61,7 @@ impl KubernetesEvent<'_> {
 #[cfg(test)]
 mod tests {
     use super::KubernetesEvent;
-    use crate::facet::Facet;
+    use crate::object::facet::Facet;
     use crate::object::{Body, Uid};
     use crate::revision::{Millis, Revision};
     use serde_json::json;

@@ -1,10 +1,10 @@
-//! A kind is data: names, scope, verbs, subresources, schema, columns. Built-in kinds and custom ones are the same type.
-//! It never knows an object.
+//! `Kind` describes a built-in or custom kind as data: names, scope, verbs, subresources and schema. The behavior of a
+//! kind is its `kinds::strategy::Strategy`.
 use crate::schema::structural::Structural;
 use crate::status::{Status, qualified};
 use std::sync::Arc;
 
-/// One resource in one version: what discovery says of it, and what the server needs to serve it.
+/// One resource in one version, as discovery lists it and the API server serves it.
 #[derive(Clone, Debug)]
 pub struct Kind {
     /// Empty for the core group.
@@ -17,29 +17,30 @@ pub struct Kind {
     pub short_names: Vec<Box<str>>,
     pub categories: Vec<Box<str>>,
     pub namespaced: bool,
-    /// `create`, `delete`, `deletecollection`, `get`, `list`, `patch`, `update`, `watch`: those it has, in that order.
+    /// The supported verbs, in this order: `create`, `delete`, `deletecollection`, `get`, `list`, `patch`, `update`,
+    /// `watch`.
     pub verbs: Vec<Box<str>>,
     pub subresources: Vec<Subresource>,
-    /// What a successful DELETE answers: the object, or a Status.
+    /// The response to a successful DELETE: the object, or a Status.
     pub delete_returns: DeleteReturns,
-    /// Where its objects are stored (`api::key::Key::resource`); versions and twins of one resource share it.
+    /// The storage resource (`Key::resource`). All versions of a kind share it, and so do the Events of both groups.
     pub resource: Box<str>,
     pub schema: Schema,
-    /// Printer columns of a custom kind; built-in kinds have theirs in `codec::table`.
-    pub columns: Vec<Column>,
-    /// Further paths a field selector may name, of a custom kind: `spec.color`.
+    /// The printer columns of a custom kind. Built-in kinds have their columns in their strategy.
+    pub columns: Vec<PrinterColumn>,
+    /// The `selectableFields` of a custom kind, such as `spec.color`.
     pub selectable: Vec<Box<str>>,
-    /// Where a custom kind keeps what `/scale` shows.
+    /// The fields of a custom kind that `/scale` reads and writes.
     pub scale: Option<ScalePaths>,
-    /// What clients of a deprecated version of a custom kind are warned of.
+    /// The warning for clients of a deprecated version.
     pub deprecated: Option<Box<str>>,
-    /// The version that a custom kind is stored in, if that is served.
+    /// The storage version of a custom kind, if that version is served.
     pub stored_in: Option<Box<str>>,
-    /// The revision of its definition; 0 if it is built in. Objects that are newer have passed its schema.
+    /// The revision of the CustomResourceDefinition, or 0 for a built-in kind. Newer objects have passed this schema.
     pub defined: u64,
 }
 
-/// `/status`, `/scale`, `/log` and their like.
+/// A subresource such as `/status`, `/scale` or `/log`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subresource {
     pub name: Box<str>,
@@ -56,7 +57,7 @@ pub enum DeleteReturns {
     Status,
 }
 
-/// What its objects may hold.
+/// The fields that objects of a kind may have.
 #[derive(Clone, Debug)]
 pub enum Schema {
     /// A message of `schema::structure`, by name: `api.core.v1.Pod`.
@@ -67,13 +68,13 @@ pub enum Schema {
 
 /// One column of a custom kind's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Column {
+pub struct PrinterColumn {
     pub name: Box<str>,
     /// `string`, `integer`, `number`, `boolean` or `date`.
     pub kind: Box<str>,
     pub format: Box<str>,
     pub description: Box<str>,
-    /// 0 is always shown, more only when a client asks for width.
+    /// A column of priority 0 is always shown, the others only with `-o wide`.
     pub priority: i64,
     pub json_path: Box<str>,
 }
@@ -104,7 +105,7 @@ impl Kind {
         self.verbs.iter().any(|known| &**known == verb)
     }
 
-    /// Whether objects of it are kept; reviews and bindings are only answered.
+    /// Whether objects of this kind can be read back. Reviews and bindings cannot.
     #[must_use]
     pub fn stored(&self) -> bool {
         self.has("get")
@@ -115,13 +116,13 @@ impl Kind {
         self.subresources.iter().find(|subresource| &*subresource.name == name)
     }
 
-    /// Whether it comes from a CustomResourceDefinition.
+    /// Whether a CustomResourceDefinition defines this kind.
     #[must_use]
     pub fn custom(&self) -> bool {
         matches!(self.schema, Schema::Custom(_))
     }
 
-    /// The schema's message, if it is built in.
+    /// The name of the protobuf message of a built-in kind.
     #[must_use]
     pub fn message(&self) -> Option<&str> {
         match &self.schema {

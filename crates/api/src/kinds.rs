@@ -1,45 +1,271 @@
-//! The registry of kinds, and the ways into it. It never stores an object.
+//! The index of kinds. The behavior of a built-in kind is in `kinds/<group>/<kind>.rs`, behind one `Strategy`.
 //!
-//! `builtin() -> &'static [Kind]`; `set::Kinds` finds kinds among built-in and custom ones;
-//! `custom::from_crd(&Value) -> Result<Vec<Kind>, Status>`; `body(resource, &Value) -> Result<Body, BodyError>`;
-//! `convert::{to_storage, from_storage}` for kinds that share a storage under another shape (the two `Event`s, the two
-//! `HorizontalPodAutoscaler`s).
-pub mod apiextensions;
-pub(crate) mod autoscaling;
-pub mod batch;
-pub(crate) mod certificates;
+//! A new built-in kind needs that file, its `mod` line and its entry in `STRATEGIES` here, a row in `data/kinds.tsv`, and
+//! its messages in `data/fields.txt`. The test `every_builtin_kind_is_complete` names the missing parts.
+//! A kind's file never calls this file.
 pub mod conditions;
-pub mod core;
 pub mod custom;
 pub(crate) mod defaults;
-pub mod events;
 mod names;
 pub mod registry;
 pub mod selectable_fields;
+pub mod strategy;
 pub mod version_order;
 
-use crate::facet;
-use crate::kind::Kind;
-use crate::object::{Body, BodyError};
-use autoscaling::horizontal_pod_autoscaler::v1;
-use serde_json::Value;
+pub mod admissionregistration {
+    pub mod validating_admission_policy;
+    pub mod validating_admission_policy_binding;
+    pub mod webhook_configuration;
+}
+pub mod apiextensions {
+    pub mod custom_resource_definition;
+}
+pub mod apiregistration {
+    pub mod api_service;
+}
+pub mod apps {
+    pub mod controller_revision;
+    pub mod daemon_set;
+    pub mod deployment;
+    pub mod replica_set;
+    pub mod stateful_set;
+    pub mod workload;
+}
+pub mod autoscaling {
+    pub mod horizontal_pod_autoscaler;
+}
+pub mod batch {
+    pub mod cron_job;
+    pub mod job;
+}
+pub mod certificates {
+    pub mod certificate_signing_request;
+}
+pub mod coordination {
+    pub mod lease;
+}
+pub mod core {
+    pub mod component_status;
+    pub mod config_map;
+    pub mod endpoints;
+    pub mod event;
+    pub mod limit_range;
+    pub mod namespace;
+    pub mod node;
+    pub mod persistent_volume;
+    pub mod persistent_volume_claim;
+    pub mod pod;
+    pub mod pod_template;
+    pub mod replication_controller;
+    pub mod resource_quota;
+    pub mod secret;
+    pub mod service;
+    pub mod service_account;
+}
+pub mod discovery {
+    pub mod endpoint_slice;
+}
+pub mod events {
+    pub mod event;
+}
+pub mod flowcontrol {
+    pub mod flow_schema;
+    pub mod priority_level_configuration;
+}
+pub mod networking {
+    pub mod ingress;
+    pub mod ingress_class;
+    pub mod ip_address;
+    pub mod network_policy;
+    pub mod service_cidr;
+}
+pub mod node {
+    pub mod runtime_class;
+}
+pub mod policy {
+    pub mod pod_disruption_budget;
+}
+pub mod rbac {
+    pub mod role;
+    pub mod role_binding;
+}
+pub mod resource {
+    pub mod device_class;
+    pub mod resource_claim;
+    pub mod resource_slice;
+}
+pub mod scheduling {
+    pub mod priority_class;
+}
+pub mod storage {
+    pub mod csi_driver;
+    pub mod csi_node;
+    pub mod csi_storage_capacity;
+    pub mod storage_class;
+    pub mod volume_attachment;
+    pub mod volume_attributes_class;
+}
 
-/// Every kind the server has by itself, core group first, in the order discovery lists them.
+use crate::kind::Kind;
+use crate::object::facet::Facet;
+use crate::object::{Body, BodyError};
+use serde_json::Value;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use strategy::{Conversion, Strategy};
+
+/// One strategy for each built-in storage resource.
+pub(crate) static STRATEGIES: &[&Strategy] = &[
+    &crate::kinds::admissionregistration::validating_admission_policy::STRATEGY,
+    &crate::kinds::admissionregistration::validating_admission_policy_binding::STRATEGY,
+    &crate::kinds::admissionregistration::webhook_configuration::MUTATING_STRATEGY,
+    &crate::kinds::admissionregistration::webhook_configuration::VALIDATING_STRATEGY,
+    &crate::kinds::apiextensions::custom_resource_definition::STRATEGY,
+    &crate::kinds::apiregistration::api_service::STRATEGY,
+    &crate::kinds::apps::controller_revision::STRATEGY,
+    &crate::kinds::apps::daemon_set::STRATEGY,
+    &crate::kinds::apps::deployment::STRATEGY,
+    &crate::kinds::apps::replica_set::STRATEGY,
+    &crate::kinds::apps::stateful_set::STRATEGY,
+    &crate::kinds::autoscaling::horizontal_pod_autoscaler::STRATEGY,
+    &crate::kinds::batch::cron_job::STRATEGY,
+    &crate::kinds::batch::job::STRATEGY,
+    &crate::kinds::certificates::certificate_signing_request::STRATEGY,
+    &crate::kinds::coordination::lease::STRATEGY,
+    &crate::kinds::core::component_status::STRATEGY,
+    &crate::kinds::core::config_map::STRATEGY,
+    &crate::kinds::core::endpoints::STRATEGY,
+    &crate::kinds::core::event::STRATEGY,
+    &crate::kinds::core::limit_range::STRATEGY,
+    &crate::kinds::core::namespace::STRATEGY,
+    &crate::kinds::core::node::STRATEGY,
+    &crate::kinds::core::persistent_volume::STRATEGY,
+    &crate::kinds::core::persistent_volume_claim::STRATEGY,
+    &crate::kinds::core::pod::STRATEGY,
+    &crate::kinds::core::pod_template::STRATEGY,
+    &crate::kinds::core::replication_controller::STRATEGY,
+    &crate::kinds::core::resource_quota::STRATEGY,
+    &crate::kinds::core::secret::STRATEGY,
+    &crate::kinds::core::service::STRATEGY,
+    &crate::kinds::core::service_account::STRATEGY,
+    &crate::kinds::discovery::endpoint_slice::STRATEGY,
+    &crate::kinds::flowcontrol::flow_schema::STRATEGY,
+    &crate::kinds::flowcontrol::priority_level_configuration::STRATEGY,
+    &crate::kinds::networking::ingress::STRATEGY,
+    &crate::kinds::networking::ingress_class::STRATEGY,
+    &crate::kinds::networking::ip_address::STRATEGY,
+    &crate::kinds::networking::network_policy::STRATEGY,
+    &crate::kinds::networking::service_cidr::STRATEGY,
+    &crate::kinds::node::runtime_class::STRATEGY,
+    &crate::kinds::policy::pod_disruption_budget::STRATEGY,
+    &crate::kinds::rbac::role::CLUSTER_STRATEGY,
+    &crate::kinds::rbac::role::STRATEGY,
+    &crate::kinds::rbac::role_binding::CLUSTER_STRATEGY,
+    &crate::kinds::rbac::role_binding::STRATEGY,
+    &crate::kinds::resource::device_class::STRATEGY,
+    &crate::kinds::resource::resource_claim::STRATEGY,
+    &crate::kinds::resource::resource_claim::TEMPLATE_STRATEGY,
+    &crate::kinds::resource::resource_slice::STRATEGY,
+    &crate::kinds::scheduling::priority_class::STRATEGY,
+    &crate::kinds::storage::csi_driver::STRATEGY,
+    &crate::kinds::storage::csi_node::STRATEGY,
+    &crate::kinds::storage::csi_storage_capacity::STRATEGY,
+    &crate::kinds::storage::storage_class::STRATEGY,
+    &crate::kinds::storage::volume_attachment::STRATEGY,
+    &crate::kinds::storage::volume_attributes_class::STRATEGY,
+];
+
+static BY_RESOURCE: LazyLock<BTreeMap<&str, &Strategy>> =
+    LazyLock::new(|| STRATEGIES.iter().map(|strategy| (strategy.resource, *strategy)).collect());
+
+/// All built-in kinds in the order of discovery, the core group first.
 #[must_use]
 pub fn builtin() -> &'static [Kind] {
     names::builtin()
 }
 
-/// What a HorizontalPodAutoscaler of autoscaling/v2 scales by if nobody says.
+/// Kinds that are never stored, such as TokenReview, have `Strategy::NONE`.
 #[must_use]
-pub fn default_metrics() -> Value {
-    v1::default_metrics()
+pub fn strategy(kind: &Kind) -> &'static Strategy {
+    if kind.custom() {
+        return &custom::STRATEGY;
+    }
+    BY_RESOURCE.get(&*kind.resource).copied().unwrap_or(&Strategy::NONE)
 }
 
-/// An object as the log takes it: canonical bytes and facet. `resource` is the storage's name (`Kind::resource`).
+/// Returns the strategy of a storage resource (`pods`, `deployments.apps`). An unknown resource is a custom one.
+#[must_use]
+pub fn strategy_of(resource: &str) -> &'static Strategy {
+    BY_RESOURCE.get(resource).copied().unwrap_or(&custom::STRATEGY)
+}
+
+/// Fills in missing fields, as Kubernetes does when it decodes an object. A built-in kind with `/status` always gets a status.
+pub fn default(kind: &Kind, object: &mut Value) {
+    let strategy = strategy(kind);
+    if !kind.custom() && kind.subresource("status").is_some() {
+        let status = defaults::object_mut(object, "status");
+        if let Value::Object(fields) = (strategy.default_status)(kind) {
+            fields.into_iter().for_each(|(field, value)| defaults::set(status, &field, value));
+        }
+    }
+    (strategy.default)(kind, object);
+}
+
+/// Returns the conversion that objects of `kind` need, or `None` if they are stored with the same fields.
+#[must_use]
+pub fn conversion(kind: &Kind) -> Option<&'static Conversion> {
+    strategy(kind).conversion.as_ref().filter(|conversion| conversion.applies_to(kind))
+}
+
+/// Converts an object of `kind` to the storage version.
+#[must_use]
+pub fn to_storage<'a>(kind: &Kind, object: &'a Value) -> Cow<'a, Value> {
+    conversion(kind).map_or(Cow::Borrowed(object), |conversion| conversion.storage_form(kind, object))
+}
+
+/// Converts a stored object to the version of `kind`.
+#[must_use]
+pub fn from_storage(kind: &Kind, object: Value) -> Value {
+    match conversion(kind) {
+        Some(conversion) => (conversion.from_storage)(object),
+        None => object,
+    }
+}
+
+/// Returns the paths of the selectable fields in the facet of a storage resource.
+#[must_use]
+pub fn selectable_paths(resource: &str) -> Vec<&'static str> {
+    strategy_of(resource).selectable_fields.iter().map(|field| field.path).collect()
+}
+
+/// Returns the selectable fields as clients of `kind` name them, each with its path in the facet.
+#[must_use]
+pub fn field_labels(kind: &Kind) -> Vec<(&'static str, &'static str)> {
+    match conversion(kind) {
+        Some(conversion) => conversion.field_labels.to_vec(),
+        None => strategy(kind).selectable_fields.iter().map(|field| (field.path, field.path)).collect(),
+    }
+}
+
+/// Computes the facet of an object in the storage version. Values that are missing or of the wrong type are left out.
+#[must_use]
+pub fn facet(resource: &str, object: &Value) -> Facet {
+    let strategy = strategy_of(resource);
+    Facet {
+        fields: selectable_fields::values(strategy.selectable_fields, object),
+        amounts: (strategy.amounts)(object),
+        ..Facet::from_metadata(&object["metadata"])
+    }
+}
+
+/// Encodes an object of a storage resource for the log: canonical JSON and facet.
 ///
 /// # Errors
-/// If `value` is no object with apiVersion, kind and name, or is too large.
-pub fn body(resource: &str, value: &Value) -> Result<Body, BodyError> {
-    Body::new(value, facet::of(resource, value))
+/// If the object lacks apiVersion, kind or name, or is too large or too deeply nested.
+pub fn body(resource: &str, object: &Value) -> Result<Body, BodyError> {
+    Body::new(object, facet(resource, object))
 }
+
+#[cfg(test)]
+mod tests;

@@ -7,7 +7,6 @@ pub mod codec;
 pub mod command;
 pub mod decision;
 pub mod event_recorder;
-pub mod facet;
 pub mod flow_control;
 pub mod format;
 pub mod injected_bugs;

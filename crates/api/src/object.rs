@@ -1,8 +1,9 @@
 //! An object as the state holds it: its canonical JSON, made once, and its facet. Nothing here decodes more than it is asked for.
+pub mod facet;
 pub mod key;
 pub mod uid;
 
-use crate::facet::Facet;
+use crate::object::facet::Facet;
 use crate::object::key::Key;
 pub use crate::object::uid::Uid;
 use crate::revision::{Millis, Revision};

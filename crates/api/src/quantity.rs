@@ -2,6 +2,10 @@
 //!
 //! `Quantity::parse(&str) -> Result<Quantity, QuantityError>`, `canonical() -> String`, `thousandths() -> i64` (rounded up).
 //! Grammar and canonical form are those of `resource.Quantity` in Kubernetes' API conventions.
+use std::collections::BTreeMap;
+
+/// A ResourceList: quantities by name, such as `cpu`, `requests.memory` or `count/jobs.batch`.
+pub type Amounts = BTreeMap<String, Quantity>;
 
 /// An amount in billionths, and how it was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

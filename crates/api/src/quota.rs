@@ -7,18 +7,16 @@ mod tests;
 mod usage;
 
 use crate::command::{Change, Condition, Write};
+use crate::kinds::core::pod::quota::missing_resources;
 use crate::kinds::core::pod::resources::{add, amounts};
 use crate::object::Object;
-use crate::quantity::Quantity;
+use crate::quantity::{Amounts, Quantity};
 use scope::Scope;
 use serde_json::{Map, Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub const RESOURCE: &str = "resourcequotas";
-
-/// Amounts by the names under which a quota counts them: `pods`, `requests.cpu`, `count/jobs.batch`.
-pub type Amounts = BTreeMap<String, Quantity>;
 
 /// An object that comes, or changes, in the command that is to be charged.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +91,7 @@ impl Quota {
             "pods" if self.scopes.is_empty() && self.hard.keys().all(number) => {
                 json!({"status": {"phase": object.facet.field("status.phase")}})
             }
-            resource if usage::looks_inside(resource) => object.value(),
+            resource if usage::depends_on_content(resource) => object.value(),
             _ => Value::Null,
         }
     }
@@ -220,7 +218,7 @@ fn complete(quota: &Quota, pod: &Value) -> Result<(), String> {
     if !quota.counts("pods") || !quota.scopes.iter().all(|scope| scope.holds(pod)) {
         return Ok(());
     }
-    let missing = usage::missing(&quota.hard, pod);
+    let missing = missing_resources(&quota.hard, pod);
     if missing.is_empty() { Ok(()) } else { Err(format!("failed quota: {}: must specify {missing}", quota.name)) }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! One version byte, then an rkyv archive (0.8, little endian, unaligned) of `EntryV1`. Reading checks every byte before use.
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
-use crate::facet::{Facet, Owner};
 use crate::object::Body;
+use crate::object::facet::{Facet, Owner};
 use crate::object::key::Key;
 use crate::revision::{Millis, Revision};
 use bytes::Bytes;

@@ -1,12 +1,7 @@
-//! What an object of a kind may hold: structure, members, defaults, validation. It never stores and never decides.
-//!
-//! `check_fields(&Kind, &mut Value) -> Result<Vec<String>, Status>`: complaints about unknown members, which are gone then.
-//! `default(&Kind, &mut Value)`; `validate_new(&Kind, &Value)`; `validate_update(&Kind, &old, &new, subresource)`.
-pub mod default;
+//! The fields that objects of a kind may have: messages for built-in kinds, structural schemas for custom kinds.
 pub mod fields;
 pub mod structural;
 pub mod structure;
-pub mod validate;
 
 use crate::kind::{Kind, Schema};
 use crate::status::Status;
@@ -55,12 +50,4 @@ pub fn read_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, String
             unknown
         }
     })
-}
-
-/// Fills in what the object does not say. Built-in kinds have rules, custom kinds their schema's `default`s.
-pub fn default(kind: &Kind, value: &mut Value) {
-    match &kind.schema {
-        Schema::Message(_) => default::fill(kind, value),
-        Schema::Custom(schema) => schema.default(value),
-    }
 }

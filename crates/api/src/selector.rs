@@ -2,7 +2,7 @@
 //!
 //! `Labels::parse(&str)`, `Labels::of(&Value)` (a LabelSelector), `Labels::matches(&Facet)`, `Labels::matches_map(&Value)`;
 //! `Fields::parse(&str, &[&str])`, `Fields::matches(&Key, &Facet)`, `Fields::exact(path)`.
-use crate::facet::Facet;
+use crate::object::facet::Facet;
 use crate::object::key::Key;
 use crate::status::Status;
 use crate::validation::names;

@@ -4,7 +4,7 @@
 //! values alone), warning. What is said of `pods` holds for pod templates too, and of `containers` for `initContainers`. Whoever implements a
 //! part removes its line.
 use crate::kind::Kind;
-use crate::kinds::core::pod::qos;
+use crate::kinds;
 use crate::validation::path;
 use serde_json::Value;
 use std::sync::LazyLock;
@@ -32,7 +32,7 @@ impl Row {
 /// What the author of `object` is warned of.
 #[must_use]
 pub fn warnings(kind: &Kind, object: &Value) -> Vec<String> {
-    let template = qos::template(&kind.resource);
+    let template = kinds::strategy(kind).pod_template;
     let warning = |row: &Row| {
         if *row.resource == *kind.resource {
             return told(row, object, "");

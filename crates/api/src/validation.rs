@@ -1,4 +1,5 @@
-//! Validation that all kinds share: field errors, names, labels, metadata and addresses.
+//! Validates an object of any kind: first its metadata, then the rules of its strategy. Errors use Kubernetes' messages.
+//! Objects arrive decoded, pruned and defaulted. Where Kubernetes' rule is not known, the object is accepted.
 pub(crate) mod checks;
 pub mod errors;
 pub mod invalid;
@@ -7,3 +8,58 @@ pub(crate) mod labels;
 pub(crate) mod metadata;
 pub mod names;
 pub(crate) mod path;
+pub(crate) mod resources;
+
+use crate::kind::Kind;
+use crate::kinds;
+use crate::status::Status;
+use errors::FieldErrors;
+use serde_json::Value;
+
+/// Validates a new object.
+///
+/// # Errors
+/// 422 with all field errors.
+pub fn create(kind: &Kind, object: &Value) -> Result<(), Status> {
+    if !kind.stored() {
+        return Ok(());
+    }
+    let strategy = kinds::strategy(kind);
+    let mut errors = FieldErrors::default();
+    metadata::validate_create(kind, strategy, object, &mut errors);
+    (strategy.validate)(kind, object, &mut errors);
+    (strategy.validate_create)(kind, object, &mut errors);
+    errors.refuse(kind, checks::text(&object["metadata"], "name"))
+}
+
+/// Validates the change from `old` to `new`. `subresource` is empty for an update of the object itself.
+///
+/// # Errors
+/// 422 with all field errors.
+pub fn update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Result<(), Status> {
+    if !kind.stored() {
+        return Ok(());
+    }
+    let strategy = kinds::strategy(kind);
+    let mut errors = FieldErrors::default();
+    metadata::validate_update(old, new, &mut errors);
+    if matches!(subresource, "" | "scale") {
+        if content_differs(old, new) {
+            (strategy.validate)(kind, new, &mut errors);
+        }
+        (strategy.validate_update)(kind, old, new, &mut errors);
+    } else {
+        (strategy.subresource(subresource).validate_update)(kind, old, new, &mut errors);
+    }
+    errors.refuse(kind, checks::text(&new["metadata"], "name"))
+}
+
+/// Whether the objects differ in more than metadata and status.
+fn content_differs(old: &Value, new: &Value) -> bool {
+    let (Some(old), Some(new)) = (old.as_object(), new.as_object()) else { return true };
+    let is_content = |name: &&String| !matches!(name.as_str(), "metadata" | "status" | "apiVersion" | "kind");
+    old.keys().chain(new.keys()).filter(is_content).any(|name| old.get(name) != new.get(name))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,4 @@
 //! Selectors against what they say: requirements are drawn, written as a client writes them, and asked of drawn labels.
-use api::facet;
 use api::object::key::Key;
 use api::selector::{FieldSelector, LabelSelector};
 use proptest::prelude::*;
@@ -90,7 +89,7 @@ proptest! {
         let text: Vec<String> = wants.iter().map(|(key, want, spelling)| want.text(key, *spelling)).collect();
         let text = text.join(",");
         let object = json!({"metadata": {"labels": labels}});
-        let (facet, expected) = (facet::of("pods", &object), wants.iter().all(|(key, want, _)| want.holds(labels.get(key))));
+        let (facet, expected) = (api::kinds::facet("pods", &object), wants.iter().all(|(key, want, _)| want.holds(labels.get(key))));
         let selector = LabelSelector::parse(&text).expect(&text);
         prop_assert_eq!(selector.matches(&facet), expected, "{} of {:?}", text, labels);
         prop_assert_eq!(selector.matches_map(&object["metadata"]["labels"]), expected);
@@ -116,7 +115,7 @@ proptest! {
         let object = json!({"metadata": {"name": name, "namespace": "a"}, "spec": {"nodeName": node}});
         let has = [name.as_str(), "a", node.as_str(), ""];
         let expected = terms.iter().all(|(path, value, equal)| (has[*path] == value) == *equal);
-        let fields = FieldSelector::parse(&text, api::kinds::selectable_fields::paths("pods")).expect(&text);
-        prop_assert_eq!(fields.matches(&Key::new("pods", "a", &name), &facet::of("pods", &object)), expected, "{}", text);
+        let fields = FieldSelector::parse(&text, &api::kinds::selectable_paths("pods")).expect(&text);
+        prop_assert_eq!(fields.matches(&Key::new("pods", "a", &name), &api::kinds::facet("pods", &object)), expected, "{}", text);
     }
 }

@@ -146,19 +146,19 @@ pub fn check_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, Statu
 
 /// Fills in what the object does not say.
 pub fn default(kind: &Kind, value: &mut Value) {
-    schema::default(kind, value);
+    api::kinds::default(kind, value);
 }
 
 /// # Errors
 /// 422.
 pub fn validate_new(kind: &Kind, value: &Value) -> Result<(), Status> {
-    schema::validate::new_object(kind, value)
+    api::validation::create(kind, value)
 }
 
 /// # Errors
 /// 422.
 pub fn validate_update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Result<(), Status> {
-    schema::validate::update(kind, old, new, subresource)
+    api::validation::update(kind, old, new, subresource)
 }
 
 /// # Errors

@@ -183,7 +183,7 @@ impl CronJobSync<'_> {
         }
         set(&mut job, &["metadata", "annotations", "batch.kubernetes.io/cronjob-scheduled-timestamp"], due);
         if let Some(kind) = *KIND {
-            api::schema::default(kind, &mut job);
+            api::kinds::default(kind, &mut job);
         }
         job
     }

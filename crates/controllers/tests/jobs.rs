@@ -332,7 +332,7 @@ fn nightly(spec: Value) -> Cluster {
         cron["spec"][member] = value.clone();
     }
     let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == "cronjobs.batch").expect("cron jobs");
-    api::schema::default(kind, &mut cron);
+    api::kinds::default(kind, &mut cron);
     cluster.create("cronjobs.batch", cron);
     cluster.settle();
     cluster

@@ -46,7 +46,7 @@ fn a_deployment_is_created_scaled_and_deleted() {
         assert_eq!(pod["metadata"]["ownerReferences"][0]["kind"], "ReplicaSet");
         let pods = api::kinds::builtin().iter().find(|kind| &*kind.resource == "pods").expect("pods");
         let mut defaulted = pod.clone();
-        api::schema::default(pods, &mut defaulted);
+        api::kinds::default(pods, &mut defaulted);
         assert_eq!(&defaulted, pod, "it says all that the API server would fill in");
     }
     for replicas in [7, 0, 2] {

@@ -76,7 +76,7 @@ fn many(count: u64, index: u64) -> State {
             key: api::object::key::Key::new("configmaps", "default", &n.to_string()),
             condition: api::command::Condition::Absent,
             change: api::command::Change::Put(
-                api::object::Body::new(&value(n), api::facet::Facet::default()).expect("a body"),
+                api::object::Body::new(&value(n), api::object::facet::Facet::default()).expect("a body"),
             ),
         };
         range.map(write).collect()

@@ -1,7 +1,6 @@
 //! Logs written by earlier versions, kept for ever: each must replay to the revision, the state hash and the hash chain that it had
 //! when it was written. A file here is never written again; a new version of the record, the frame or the segment adds one.
 use api::command::{Change, Command, CommandId, Condition, Entry, Write};
-use api::facet;
 use api::object::Body;
 use api::object::key::Key;
 use api::record;
@@ -35,7 +34,7 @@ fn pod(name: &str, phase: &str) -> Value {
 fn put(condition: Condition, resource: &str, value: &Value) -> Write {
     let name = value["metadata"]["name"].as_str().expect("a name");
     let namespace = value["metadata"]["namespace"].as_str().unwrap_or_default();
-    let body = Body::new(value, facet::of(resource, value)).expect("a body");
+    let body = Body::new(value, api::kinds::facet(resource, value)).expect("a body");
     Write { key: Key::new(resource, namespace, name), condition, change: Change::Put(body) }
 }
 

@@ -283,7 +283,7 @@ fn history_goes_no_further_back_than_it_can_and_says_so() {
     let entries: Vec<Entry> = (0..400)
         .map(|n| {
             let value = serde_json::json!({"apiVersion": "v1", "kind": "X", "metadata": {"name": "x"}, "n": n});
-            let body = api::object::Body::new(&value, api::facet::Facet::default()).expect("a body");
+            let body = api::object::Body::new(&value, api::object::facet::Facet::default()).expect("a body");
             let (key, change) = (api::object::key::Key::new("xs", "", "x"), api::command::Change::Put(body));
             let condition = if n == 0 { api::command::Condition::Absent } else { api::command::Condition::Exists };
             let command = api::command::Command {

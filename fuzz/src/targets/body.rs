@@ -79,12 +79,12 @@ fn take(mut value: Value) {
     let mut again = value.clone();
     assert_eq!(schema::check_fields(&kind, &mut again), Ok(Vec::new()), "after {complaints:?}");
     assert_eq!(again, value, "fields are taken out once");
-    schema::default(&kind, &mut value);
+    api::kinds::default(&kind, &mut value);
     let mut again = value.clone();
-    schema::default(&kind, &mut again);
+    api::kinds::default(&kind, &mut again);
     assert_eq!(again, value, "defaults are filled in once");
-    let _ = schema::validate::new_object(&kind, &value);
-    let _ = schema::validate::update(&kind, &value, &value, "");
+    let _ = api::validation::create(&kind, &value);
+    let _ = api::validation::update(&kind, &value, &value, "");
     if &*kind.kind == "CustomResourceDefinition" {
         define(&value);
     }
@@ -98,8 +98,8 @@ fn define(definition: &Value) {
         value["apiVersion"] = kind.api_version().into();
         value["kind"] = (*kind.kind).into();
         let Ok(_) = schema::check_fields(&kind, &mut value) else { continue };
-        schema::default(&kind, &mut value);
-        let _ = schema::validate::new_object(&kind, &value);
+        api::kinds::default(&kind, &mut value);
+        let _ = api::validation::create(&kind, &value);
         store(&kind, &value);
     }
 }

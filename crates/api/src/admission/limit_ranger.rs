@@ -4,7 +4,8 @@ mod amounts;
 mod tests;
 
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
-use crate::kinds::core::pod::resources::{Amounts, amounts};
+use crate::kinds::core::pod::resources::amounts;
+use crate::quantity::Amounts;
 use crate::status::Status;
 use amounts::{Sides, of_claim, of_container, of_pod};
 use serde_json::{Value, json};

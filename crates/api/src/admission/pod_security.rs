@@ -39,7 +39,7 @@ fn validate(request: &AdmissionRequest<'_>, object: &Value, notes: &mut Admissio
 
 /// What a controller makes its pods of.
 fn template<'a>(resource: &str, object: &'a Value) -> Option<Pod<'a>> {
-    let path = crate::kinds::core::pod::qos::template(resource)?;
+    let path = crate::kinds::strategy_of(resource).pod_template?;
     let template = path.split('.').try_fold(object, |value, member| value.get(member))?;
     template.is_object().then(|| seen(template))
 }

@@ -11,9 +11,9 @@ fn what_every_cluster_has_is_valid_and_needs_no_defaults() {
     for (resource, object) in objects() {
         let kind = kinds.by_resource(resource).expect("a kind");
         let mut filled = object.clone();
-        crate::schema::default::fill(kind, &mut filled);
+        crate::kinds::default(kind, &mut filled);
         assert_eq!(&filled, object);
-        crate::schema::validate::new_object(kind, object).expect("it is valid");
+        crate::validation::create(kind, object).expect("it is valid");
     }
 }
 

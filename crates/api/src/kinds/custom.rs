@@ -1,48 +1,80 @@
-//! The kinds that a CustomResourceDefinition defines, one for each version it serves. It stores nothing and asks nobody.
-use crate::kind::{Column, DeleteReturns, Kind, ScalePaths, Schema, Subresource};
+//! Custom kinds: the strategy that they all share, and the `Kind` of each version that a CustomResourceDefinition
+//! serves.
+use crate::kind::{DeleteReturns, Kind, PrinterColumn, ScalePaths, Schema, Subresource};
 use crate::kinds::names::builtin;
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::kinds::version_order;
 use crate::schema::structural::Structural;
 use crate::status::{Status, qualified};
+use crate::validation::checks::text;
 use crate::validation::invalid::FieldErrors;
+use crate::validation::metadata;
 use serde_json::Value;
 use std::sync::Arc;
+
+/// The strategy of every custom kind. Its functions find the schema in the `Kind`.
+pub const STRATEGY: Strategy = Strategy {
+    default,
+    unqualified_finalizers: true,
+    validate_create: |kind, object, errors| validate(kind, None, object, errors),
+    validate_update,
+    subresources: &[SubresourceStrategy { validate_update, ..SubresourceStrategy::STATUS }],
+    ..Strategy::NONE
+};
 
 const VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 const GROUP: &str = "apiextensions.k8s.io";
 
-/// The kinds of a definition, in the order of its versions, by the names it has been given. Whether it is as definitions must be is
-/// `schema::validate`'s to say, and whether they are served is `acceptance`'s.
+fn default(kind: &Kind, object: &mut Value) {
+    if let Schema::Custom(schema) = &kind.schema {
+        schema.default(object);
+    }
+}
+
+/// Checks the object against the schema, and the metadata of its embedded resources unless they are unchanged.
+fn validate(kind: &Kind, old: Option<&Value>, new: &Value, errors: &mut FieldErrors) {
+    let Schema::Custom(schema) = &kind.schema else { return };
+    schema.check(new, old, errors);
+    let embedded = schema.embedded(new);
+    if old.is_none_or(|old| schema.embedded(old) != embedded) {
+        for (path, resource) in embedded {
+            metadata::validate_embedded(resource, &path, errors);
+        }
+    }
+}
+
+fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErrors) {
+    validate(kind, Some(old), new, errors);
+}
+
+/// Returns one kind for each served version, under the accepted names. It does not check that the definition is valid
+/// or established.
 ///
 /// # Errors
 /// 422 if a schema cannot be read.
 pub fn from_crd(definition: &Value) -> Result<Vec<Kind>, Status> {
-    let mut problems = FieldErrors::default();
+    let mut errors = FieldErrors::default();
     let spec = &definition["spec"];
     let mut kinds = Vec::new();
     for (at, version) in versions(spec).enumerate() {
         if version["served"] == true {
-            kinds.push(kind(definition, version, &format!("spec.versions[{at}]"), &mut problems));
+            kinds.push(kind(definition, version, &format!("spec.versions[{at}]"), &mut errors));
         }
     }
-    if problems.causes.is_empty() {
+    if errors.causes.is_empty() {
         return Ok(kinds);
     }
     let own = builtin().iter().find(|kind| &*kind.group == GROUP && &*kind.kind == "CustomResourceDefinition");
     let own = own.ok_or_else(|| Status::internal("the kind CustomResourceDefinition is not known"))?;
     let name = definition["metadata"]["name"].as_str().unwrap_or_default();
-    problems.refuse(own, name).map(|()| Vec::new())
+    errors.refuse(own, name).map(|()| Vec::new())
 }
 
 fn versions(spec: &Value) -> impl Iterator<Item = &Value> {
     spec["versions"].as_array().into_iter().flatten()
 }
 
-fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value[member].as_str().unwrap_or_default()
-}
-
-fn kind(definition: &Value, version: &Value, path: &str, problems: &mut FieldErrors) -> Kind {
+fn kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldErrors) -> Kind {
     let (spec, given) = (&definition["spec"], &definition["status"]["acceptedNames"]);
     let names = if text(given, "plural").is_empty() { &spec["names"] } else { given };
     let group = text(spec, "group");
@@ -51,7 +83,7 @@ fn kind(definition: &Value, version: &Value, path: &str, problems: &mut FieldErr
         |list: &Value| list.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect();
     let or = |text: &str, other: String| if text.is_empty() { other.into() } else { text.into() };
     let schema_path = format!("{path}.schema.openAPIV3Schema");
-    let schema = Structural::read(&version["schema"]["openAPIV3Schema"], &schema_path, problems);
+    let schema = Structural::read(&version["schema"]["openAPIV3Schema"], &schema_path, errors);
     let (subresources, scale) = subresources(&version["subresources"], (group, name, kind));
     Kind {
         group: group.into(),
@@ -84,7 +116,8 @@ fn kind(definition: &Value, version: &Value, path: &str, problems: &mut FieldErr
     }
 }
 
-/// What clients of a deprecated version are told: its own words, or which version to use instead.
+/// Returns the warning for a deprecated version: its `deprecationWarning`, or a text that names the version to use
+/// instead.
 fn deprecated(spec: &Value, version: &Value) -> Option<Box<str>> {
     if version["deprecated"] != true {
         return None;
@@ -130,11 +163,11 @@ fn subresources(source: &Value, (group, version, kind): (&str, &str, &str)) -> (
     (list, scale)
 }
 
-/// Printer columns; a definition that names none has the age.
-fn columns(source: &Value) -> Vec<Column> {
+/// Reads `additionalPrinterColumns`.
+fn columns(source: &Value) -> Vec<PrinterColumn> {
     let columns = source.as_array().into_iter().flatten();
     columns
-        .map(|column| Column {
+        .map(|column| PrinterColumn {
             name: text(column, "name").into(),
             kind: text(column, "type").into(),
             format: text(column, "format").into(),
@@ -162,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_definition_serves_its_versions() {
-        let kinds = from_crd(&boats()).expect("it is sound");
+        let kinds = from_crd(&boats()).expect("the definition is valid");
         assert_eq!(kinds.len(), 1, "v2 is not served");
         let kind = &kinds[0];
         assert_eq!((&*kind.resource, &*kind.singular, &*kind.list_kind), ("boats.rutter.dev", "boat", "BoatList"));
@@ -173,16 +206,16 @@ mod tests {
     #[test]
     fn a_deprecated_version_says_what_to_use() {
         let mut definition = boats();
-        let told = |definition: &serde_json::Value| {
-            let kinds = from_crd(definition).expect("it is sound");
+        let warning = |definition: &serde_json::Value| {
+            let kinds = from_crd(definition).expect("the definition is valid");
             kinds[0].deprecated.as_deref().map(str::to_owned)
         };
-        assert_eq!(told(&definition), None);
+        assert_eq!(warning(&definition), None);
         definition["spec"]["versions"][0]["deprecated"] = json!(true);
-        assert_eq!(told(&definition).as_deref(), Some("rutter.dev/v1 Boat is deprecated"));
+        assert_eq!(warning(&definition).as_deref(), Some("rutter.dev/v1 Boat is deprecated"));
         definition["spec"]["versions"][1]["served"] = json!(true);
-        assert_eq!(told(&definition).as_deref(), Some("rutter.dev/v1 Boat is deprecated; use rutter.dev/v2 Boat"));
+        assert_eq!(warning(&definition).as_deref(), Some("rutter.dev/v1 Boat is deprecated; use rutter.dev/v2 Boat"));
         definition["spec"]["versions"][0]["deprecationWarning"] = json!("row instead");
-        assert_eq!(told(&definition).as_deref(), Some("row instead"));
+        assert_eq!(warning(&definition).as_deref(), Some("row instead"));
     }
 }

@@ -10,12 +10,12 @@ pub(crate) fn set(value: &mut Value, member: &str, default: Value) {
     }
 }
 
-pub(crate) fn missing(value: &Value, member: &str) -> bool {
+pub(crate) fn is_missing(value: &Value, member: &str) -> bool {
     value.get(member).is_none_or(Value::is_null)
 }
 
 /// The member as an object, made if it is missing. If `value` is no object, `value` itself: there is nothing to fill then.
-pub(crate) fn inside<'a>(value: &'a mut Value, member: &str) -> &'a mut Value {
+pub(crate) fn object_mut<'a>(value: &'a mut Value, member: &str) -> &'a mut Value {
     if !value.is_object() {
         return value;
     }
@@ -27,6 +27,9 @@ pub(crate) fn inside<'a>(value: &'a mut Value, member: &str) -> &'a mut Value {
 }
 
 /// The items of a list, none if there is no such list.
-pub(crate) fn items<'a>(value: &'a mut Value, member: &str) -> impl Iterator<Item = &'a mut Value> {
+pub(crate) fn items_mut<'a>(value: &'a mut Value, member: &str) -> impl Iterator<Item = &'a mut Value> {
     value.get_mut(member).and_then(Value::as_array_mut).into_iter().flatten()
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,4 @@
-//! Built-in kinds, read once from `data/kinds.tsv`. It never reads a file: the table is part of the program.
+//! Names, verbs and subresources of the built-in kinds, parsed once from the embedded `data/kinds.tsv`.
 use crate::kind::{DeleteReturns, Kind, Schema, Subresource};
 use crate::status::qualified;
 use std::sync::LazyLock;
@@ -18,7 +18,7 @@ fn row(line: &str) -> Option<Kind> {
     let (group, version, kind, plural, singular) = (next()?, next()?, next()?, next()?, next()?);
     let (short_names, categories, scope, verbs, subresources) = (next()?, next()?, next()?, next()?, next()?);
     let (returns, message) = (next()?, next()?);
-    // What its users are warned of, for the few that are.
+    // The last column is optional: a deprecation warning.
     let deprecated = next().map(Into::into);
     Some(Kind {
         group: group.into(),

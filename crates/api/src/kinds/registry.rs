@@ -1,15 +1,15 @@
-//! Finding a kind: built-in and custom ones in one immutable set. It never changes: a new definition makes a new set.
+//! Finds a built-in or custom kind by path, name or category.
 use crate::kind::Kind;
 use crate::kinds::names::builtin;
 use crate::kinds::version_order;
 use std::sync::Arc;
 
-/// All kinds that are served. Cheap to share behind an `Arc`; made anew when a definition comes or goes.
+/// All served kinds. A registry is immutable: a new one is built when a CustomResourceDefinition changes.
 #[derive(Clone, Debug)]
 pub struct KindRegistry {
     /// In the order of discovery.
     all: Vec<Arc<Kind>>,
-    /// Places in `all`, ordered by (group, version, plural).
+    /// Indexes into `all`, ordered by (group, version, plural).
     by_path: Vec<usize>,
 }
 
@@ -34,7 +34,7 @@ impl KindRegistry {
         self.all.iter()
     }
 
-    /// What stands at `/apis/GROUP/VERSION/…/PLURAL`.
+    /// Returns the kind that is served at `/apis/GROUP/VERSION/…/PLURAL`.
     #[must_use]
     pub fn get(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Kind>> {
         let wanted = (group, version, plural);
@@ -47,7 +47,7 @@ impl KindRegistry {
         self.all.iter().find(|known| (&*known.group, &*known.version, &*known.kind) == (group, version, kind))
     }
 
-    /// The kind an object says it is: by its `apiVersion` and `kind`.
+    /// Finds a kind by an object's `apiVersion` and `kind`.
     #[must_use]
     pub fn by_api_version(&self, api_version: &str, kind: &str) -> Option<&Arc<Kind>> {
         let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
@@ -60,7 +60,7 @@ impl KindRegistry {
         self.all.iter().find(|known| &*known.resource == resource)
     }
 
-    /// By plural, singular, short name, or `plural.group`, as a person would type it.
+    /// Finds a kind by plural, singular, short name or `plural.group`.
     #[must_use]
     pub fn by_name(&self, name: &str) -> Option<&Arc<Kind>> {
         let plain = |kind: &&Arc<Kind>| {

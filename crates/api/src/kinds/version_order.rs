@@ -1,7 +1,7 @@
-//! The order of versions by their names. It knows no kind.
+//! The priority order of API versions (Kubernetes: `CompareKubeAwareVersionStrings`).
 use std::cmp::Ordering;
 
-/// Kubernetes' order of versions: v2, v1, v1beta1, v1alpha1, then whatever is no version by name.
+/// Orders versions as v2, v1, v1beta1, v1alpha1, then all other names alphabetically.
 #[must_use]
 pub fn compare(a: &str, b: &str) -> Ordering {
     rank(b).cmp(&rank(a)).then_with(|| a.cmp(b))

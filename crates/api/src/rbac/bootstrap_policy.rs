@@ -223,9 +223,9 @@ mod tests {
             let kind = crate::kinds::builtin().iter().find(|kind| &*kind.resource == *resource).expect("a kind");
             let mut defaulted = value.clone();
             assert_eq!(crate::schema::check_fields(kind, &mut defaulted), Ok(Vec::new()), "{value}");
-            crate::schema::default(kind, &mut defaulted);
+            crate::kinds::default(kind, &mut defaulted);
             assert_eq!(defaulted, *value, "it has its defaults");
-            assert_eq!(crate::schema::validate::new_object(kind, value), Ok(()), "{value}");
+            assert_eq!(crate::validation::create(kind, value), Ok(()), "{value}");
             if let Some(role) = value.get("roleRef").filter(|_| value["metadata"]["name"] != "x") {
                 let roles = if role["kind"] == "Role" { ROLES } else { CLUSTER_ROLES };
                 named(roles, role["name"].as_str().expect("a name"));

@@ -1,6 +1,6 @@
 //! Tests of selectors: tables of the grammar, bad input, and that no text panics.
 use super::{FieldSelector, LabelSelector};
-use crate::facet::Facet;
+use crate::object::facet::Facet;
 use crate::object::key::Key;
 use proptest::prelude::*;
 use serde_json::json;

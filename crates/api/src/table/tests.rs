@@ -1,6 +1,7 @@
 //! Tests of tables: rows as kubectl shows them, for each state a pod can be in.
-use super::{TABLES, cells, columns};
+use super::{cells, columns};
 use crate::kinds::registry::KindRegistry;
+use crate::kinds::strategy::Strategy;
 use crate::revision::Millis;
 use serde_json::{Value, json};
 
@@ -19,9 +20,8 @@ fn row(api_version: &str, kind: &str, mut value: Value) -> Value {
 #[test]
 fn every_table_is_of_a_kind() {
     let kinds = KindRegistry::new([]);
-    for (resource, columns) in &*TABLES {
+    for Strategy { resource, columns, .. } in crate::kinds::STRATEGIES {
         assert!(kinds.by_resource(resource).is_some(), "{resource}");
-        assert!(columns.iter().all(|column| column.source.starts_with(['.', '@'])), "{resource}");
         assert!(columns.iter().all(|column| !column.description.is_empty()), "{resource}");
     }
     for kind in crate::kinds::builtin() {

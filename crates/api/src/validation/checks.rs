@@ -1,9 +1,11 @@
 //! How Kubernetes words values in complaints, and small looks into JSON. It judges nothing by itself.
 use crate::status::Cause;
-use crate::validation::invalid::FieldErrors;
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
 use serde_json::Value;
 
 pub(crate) const IMMUTABLE: &str = "field is immutable";
+const PORT_RANGE: &str = "must be between 1 and 65535, inclusive";
 
 /// A text; absent and empty are the same.
 pub(crate) fn text<'a>(value: &'a Value, member: &str) -> &'a str {
@@ -26,44 +28,44 @@ pub(crate) fn number(value: &Value, member: &str) -> i64 {
 }
 
 /// Complains of a name or value in every word that the check of it found.
-pub(crate) fn all(field: &str, value: &str, whys: Vec<String>, problems: &mut FieldErrors) {
-    for why in whys {
-        problems.invalid_text(field, value, &why);
+pub(crate) fn invalid_each(field: &str, value: &str, details: Vec<String>, errors: &mut FieldErrors) {
+    for detail in details {
+        errors.invalid_text(field, value, &detail);
     }
 }
 
 /// As `Problems::invalid`, of a value that Kubernetes prints as Go writes it.
-pub(crate) fn invalid_shown(field: &str, shown: &str, why: &str, problems: &mut FieldErrors) {
-    let message = format!("Invalid value: {shown}: {why}");
-    problems.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
+pub(crate) fn invalid_formatted(field: &str, shown: &str, detail: &str, errors: &mut FieldErrors) {
+    let message = format!("Invalid value: {shown}: {detail}");
+    errors.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
 }
 
 /// As `Problems::duplicate`, likewise.
-pub(crate) fn duplicate_shown(field: &str, shown: &str, problems: &mut FieldErrors) {
+pub(crate) fn duplicate_formatted(field: &str, shown: &str, errors: &mut FieldErrors) {
     let message = format!("Duplicate value: {shown}");
-    problems.causes.push(Cause { reason: "FieldValueDuplicate", message, field: field.into() });
+    errors.causes.push(Cause { reason: "FieldValueDuplicate", message, field: field.into() });
 }
 
 /// As `Problems::unsupported`, in the order in which Kubernetes names what it knows.
-pub(crate) fn one_of(field: &str, value: &str, known: &[&str], problems: &mut FieldErrors) {
+pub(crate) fn one_of(field: &str, value: &str, known: &[&str], errors: &mut FieldErrors) {
     if !known.contains(&value) {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
         let message = format!("Unsupported value: {value:?}: supported values: {}", known.join(", "));
-        problems.causes.push(Cause { reason: "FieldValueNotSupported", message, field: field.into() });
+        errors.causes.push(Cause { reason: "FieldValueNotSupported", message, field: field.into() });
     }
 }
 
 /// A number that is there must not be negative.
-pub(crate) fn not_negative(value: &Value, path: &str, names: &[&str], problems: &mut FieldErrors) {
+pub(crate) fn not_negative(value: &Value, path: &str, names: &[&str], errors: &mut FieldErrors) {
     for name in names.iter().filter(|name| number(value, name) < 0) {
-        problems.invalid(at(path, name), &value[*name], "must be greater than or equal to 0");
+        errors.invalid(child_path(path, name), &value[*name], "must be greater than or equal to 0");
     }
 }
 
 /// Complains if a member is not what it was.
-pub(crate) fn immutable(old: &Value, new: &Value, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn immutable(old: &Value, new: &Value, path: &str, errors: &mut FieldErrors) {
     if old != new {
-        problems.invalid(path, new, IMMUTABLE);
+        errors.invalid(path, new, IMMUTABLE);
     }
 }
 
@@ -109,59 +111,53 @@ pub(crate) fn go_selector(selector: &Value) -> String {
     format!("v1.LabelSelector{{MatchLabels:{labels}, MatchExpressions:{expressions}}}")
 }
 
-/// `rbac.RoleRef{APIGroup:…, Kind:…, Name:…}`.
-pub(crate) fn go_role(role: &Value) -> String {
-    let (group, kind, name) = (text(role, "apiGroup"), text(role, "kind"), text(role, "name"));
-    format!("rbac.RoleRef{{APIGroup:{group:?}, Kind:{kind:?}, Name:{name:?}}}")
-}
-
 /// The path of a member; the object itself has none.
-pub(crate) fn at(path: &str, member: &str) -> String {
+pub(crate) fn child_path(path: &str, member: &str) -> String {
     if path.is_empty() { member.to_owned() } else { format!("{path}.{member}") }
 }
 
 /// A text that must be there; what is missing is complained of.
-pub(crate) fn demanded<'a>(value: &'a Value, member: &str, path: &str, problems: &mut FieldErrors) -> &'a str {
+pub(crate) fn require_text<'a>(value: &'a Value, member: &str, path: &str, errors: &mut FieldErrors) -> &'a str {
     let found = text(value, member);
     if found.is_empty() {
-        problems.required(at(path, member), "");
+        errors.required(child_path(path, member), "");
     }
     found
 }
 
 /// A text that, where it is there, must be one of the known ones.
-pub(crate) fn known(value: &Value, member: &str, path: &str, known: &[&str], problems: &mut FieldErrors) {
+pub(crate) fn optional_one_of(value: &Value, member: &str, path: &str, known: &[&str], errors: &mut FieldErrors) {
     let found = text(value, member);
     if !found.is_empty() {
-        one_of(&at(path, member), found, known, problems);
+        one_of(&child_path(path, member), found, known, errors);
     }
 }
 
 /// A text that, where it is there, must pass a check of names.
-pub(crate) fn named(
+pub(crate) fn optional_name(
     value: &Value,
     member: &str,
     path: &str,
     check: impl Fn(&str) -> Vec<String>,
-    problems: &mut FieldErrors,
+    errors: &mut FieldErrors,
 ) {
     let found = text(value, member);
     if !found.is_empty() {
-        all(&at(path, member), found, check(found), problems);
+        invalid_each(&child_path(path, member), found, check(found), errors);
     }
 }
 
 /// A name that must be there and pass a check.
-pub(crate) fn demanded_name(
+pub(crate) fn require_name(
     value: &Value,
     member: &str,
     path: &str,
     check: impl Fn(&str) -> Vec<String>,
-    problems: &mut FieldErrors,
+    errors: &mut FieldErrors,
 ) {
-    let found = demanded(value, member, path, problems);
+    let found = require_text(value, member, path, errors);
     if !found.is_empty() {
-        all(&at(path, member), found, check(found), problems);
+        invalid_each(&child_path(path, member), found, check(found), errors);
     }
 }
 
@@ -170,31 +166,29 @@ pub(crate) fn texts<'a>(value: &'a Value, member: &str) -> Vec<&'a str> {
     items(value, member).iter().map(|item| item.as_str().unwrap_or_default()).collect()
 }
 
-pub(crate) const PORT_RANGE: &str = "must be between 1 and 65535, inclusive";
-
 /// The number of a port, at its path.
-pub(crate) fn port_number(value: &Value, path: impl Into<String>, problems: &mut FieldErrors) {
+pub(crate) fn validate_port_number(value: &Value, path: impl Into<String>, errors: &mut FieldErrors) {
     let number = value.as_i64().unwrap_or(0);
     if !(1..=65_535).contains(&number) {
-        problems.invalid(path, &number.into(), PORT_RANGE);
+        errors.invalid(path, &number.into(), PORT_RANGE);
     }
 }
 
 /// Complains of something that has no value to show.
-pub(crate) fn invalid_whole(field: &str, why: &str, problems: &mut FieldErrors) {
-    let message = format!("Invalid value: {why}");
-    problems.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
+pub(crate) fn invalid_without_value(field: &str, detail: &str, errors: &mut FieldErrors) {
+    let message = format!("Invalid value: {detail}");
+    errors.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
 }
 
 /// The name of a storage or device driver.
-pub(crate) fn driver_name(own: &str, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn validate_driver_name(own: &str, path: &str, errors: &mut FieldErrors) {
     if own.is_empty() {
-        problems.required(path, "");
+        errors.required(path, "");
         return;
     }
     if own.len() > 63 {
-        problems.too_long(path, 63);
+        errors.too_long(path, 63);
     }
     let lower = own.to_lowercase();
-    all(path, own, crate::validation::names::subdomain(&lower), problems);
+    invalid_each(path, own, names::subdomain(&lower), errors);
 }

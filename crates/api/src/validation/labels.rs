@@ -1,7 +1,7 @@
 //! Labels, annotations and label selectors, wherever they stand. It selects nothing.
-use super::checks::{all, go_selector, invalid_shown, items, members, text};
 use crate::selector::LabelSelector;
-use crate::validation::invalid::FieldErrors;
+use crate::validation::checks::{go_selector, invalid_each, invalid_formatted, items, members, text};
+use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 
@@ -9,65 +9,65 @@ use serde_json::Value;
 const ANNOTATIONS_BYTES_MAX: usize = 256 * 1024;
 
 /// The labels in member `member` of `value`.
-pub(crate) fn labels(value: &Value, member: &str, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn validate(value: &Value, member: &str, path: &str, errors: &mut FieldErrors) {
     for (key, value) in members(value, member) {
-        all(path, key, names::qualified(key), problems);
+        invalid_each(path, key, names::qualified(key), errors);
         let value = value.as_str().unwrap_or_default();
-        all(path, value, names::label_value(value), problems);
+        invalid_each(path, value, names::label_value(value), errors);
     }
 }
 
-pub(crate) fn annotations(value: &Value, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn validate_annotations(value: &Value, path: &str, errors: &mut FieldErrors) {
     let mut bytes = 0;
     for (key, value) in members(value, "annotations") {
-        all(path, key, names::qualified(&key.to_lowercase()), problems);
+        invalid_each(path, key, names::qualified(&key.to_lowercase()), errors);
         bytes += key.len() + value.as_str().unwrap_or_default().len();
     }
     if bytes > ANNOTATIONS_BYTES_MAX {
-        problems.too_long(path, ANNOTATIONS_BYTES_MAX);
+        errors.too_long(path, ANNOTATIONS_BYTES_MAX);
     }
 }
 
 /// A LabelSelector object.
-pub(crate) fn selector(selector: &Value, path: &str, problems: &mut FieldErrors) {
-    labels(selector, "matchLabels", &format!("{path}.matchLabels"), problems);
-    for (at, expression) in items(selector, "matchExpressions").iter().enumerate() {
-        let path = format!("{path}.matchExpressions[{at}]");
+pub(crate) fn validate_selector(selector: &Value, path: &str, errors: &mut FieldErrors) {
+    validate(selector, "matchLabels", &format!("{path}.matchLabels"), errors);
+    for (index, expression) in items(selector, "matchExpressions").iter().enumerate() {
+        let path = format!("{path}.matchExpressions[{index}]");
         let (key, values) = (text(expression, "key"), items(expression, "values"));
         match text(expression, "operator") {
             "In" | "NotIn" if values.is_empty() => {
-                problems.required(format!("{path}.values"), "must be specified when `operator` is 'In' or 'NotIn'");
+                errors.required(format!("{path}.values"), "must be specified when `operator` is 'In' or 'NotIn'");
             }
             "Exists" | "DoesNotExist" if !values.is_empty() => {
-                let why = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-                problems.forbidden(format!("{path}.values"), why);
+                let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
+                errors.forbidden(format!("{path}.values"), detail);
             }
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-            other => problems.invalid_text(format!("{path}.operator"), other, "not a valid selector operator"),
+            other => errors.invalid_text(format!("{path}.operator"), other, "not a valid selector operator"),
         }
-        all(&format!("{path}.key"), key, names::qualified(key), problems);
-        for (at, value) in values.iter().enumerate() {
+        invalid_each(&format!("{path}.key"), key, names::qualified(key), errors);
+        for (index, value) in values.iter().enumerate() {
             let value = value.as_str().unwrap_or_default();
-            all(&format!("{path}.values[{at}]"), value, names::label_value(value), problems);
+            invalid_each(&format!("{path}.values[{index}]"), value, names::label_value(value), errors);
         }
     }
 }
 
 /// The selector of a workload: there, not empty, and understood. `of`: what it is for, in words. Gives it to match with.
-pub(crate) fn required(spec: &Value, of: &str, problems: &mut FieldErrors) -> Option<LabelSelector> {
+pub(crate) fn validate_workload_selector(spec: &Value, of: &str, errors: &mut FieldErrors) -> Option<LabelSelector> {
     let (own, path) = (&spec["selector"], "spec.selector");
     if own.is_null() {
-        problems.required(path, "");
+        errors.required(path, "");
         return LabelSelector::of(own).ok();
     }
-    selector(own, path, problems);
+    validate_selector(own, path, errors);
     if items(own, "matchExpressions").is_empty() && members(own, "matchLabels").next().is_none() {
-        invalid_shown(path, &go_selector(own), &format!("empty selector is invalid for {of}"), problems);
+        invalid_formatted(path, &go_selector(own), &format!("empty selector is invalid for {of}"), errors);
         return None;
     }
     let read = LabelSelector::of(own);
     if read.is_err() {
-        invalid_shown(path, &go_selector(own), "invalid label selector", problems);
+        invalid_formatted(path, &go_selector(own), "invalid label selector", errors);
     }
     read.ok()
 }

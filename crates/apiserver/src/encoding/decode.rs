@@ -119,11 +119,7 @@ pub fn plain(request: &Request) -> Result<Option<Value>, Status> {
 /// 413 if it is too large, 500 if it is no object (the verbs saw to it that it is).
 pub fn stored(call: &ResourceRequest, value: &Value) -> Result<Body, Status> {
     let kind = &call.kind;
-    let body = if api::kinds::events::event::differs(kind) {
-        api::kinds::body(&kind.resource, &api::kinds::events::event::to_storage(kind, value.clone()))
-    } else {
-        api::kinds::body(&kind.resource, value)
-    };
+    let body = api::kinds::body(&kind.resource, &api::kinds::to_storage(kind, value));
     body.map_err(|why| match why {
         BodyError::TooLarge(_) => Status::new(413, "RequestEntityTooLarge", why.to_string()),
         other => Status::bad_request(other.to_string()),

@@ -48,7 +48,7 @@ impl VersionEncoder {
         if self.own(object) {
             return value;
         }
-        let mut value = api::kinds::events::event::from_storage(&self.kind, value);
+        let mut value = api::kinds::from_storage(&self.kind, value);
         value["apiVersion"] = self.kind.api_version().into();
         if let Schema::Custom(schema) = &self.kind.schema {
             schema.prune(&mut value);

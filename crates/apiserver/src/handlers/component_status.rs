@@ -5,7 +5,7 @@ use crate::http::request::Response;
 use crate::read::consistency;
 use crate::read::list;
 use crate::request::resource::{ResourceRequest, not_allowed};
-use api::facet::Facet;
+use api::object::facet::Facet;
 use api::object::{Object, Uid};
 use api::revision::{Millis, Revision};
 use api::status::Status;

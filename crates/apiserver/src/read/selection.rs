@@ -3,7 +3,6 @@
 use crate::encoding::object::VersionEncoder;
 use crate::request::options::ListOptions;
 use crate::request::resource::ResourceRequest;
-use api::kinds::selectable_fields;
 use api::object::Object;
 use api::selector::{FieldSelector, LabelSelector, Term};
 use api::status::Status;
@@ -49,7 +48,7 @@ impl Selection {
     /// 400 for a selector that cannot be read or names an unknown field.
     pub fn new(call: &ResourceRequest, options: &ListOptions) -> Result<Self, Status> {
         let labels = LabelSelector::parse(&options.labels)?;
-        let named = selectable_fields::named(&call.kind.group, &call.kind.resource);
+        let named = api::kinds::field_labels(&call.kind);
         let mut known: Vec<&str> = named.iter().map(|(path, _)| *path).collect();
         known.extend(call.kind.selectable.iter().map(|path| &**path));
         if call.kind.custom() {

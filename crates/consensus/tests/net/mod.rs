@@ -1,8 +1,8 @@
 //! Members in one process over a network in memory that can be cut. It is for this crate's tests only.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
 use api::command::{Change, Command, CommandId, Condition, Outcome, Write};
-use api::facet::Facet;
 use api::object::Body;
+use api::object::facet::Facet;
 use api::object::key::Key;
 use api::revision::Revision;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Reads and validates what a node writes over link as the API server does with the same object over HTTP: unknown fields go, wrong types and
 //! values are refused. Pure.
 use api::kind::Kind;
-use api::schema::{self, validate};
+use api::schema;
 use api::status::Status;
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ fn words(status: Status) -> String {
 
 /// Adds the defaults of the members that `value` leaves out, as each write over HTTP does.
 pub(crate) fn complete(resource: &str, value: &mut Value) -> Result<(), String> {
-    schema::default(kind(resource)?, value);
+    api::kinds::default(kind(resource)?, value);
     Ok(())
 }
 
@@ -24,8 +24,8 @@ pub(crate) fn complete(resource: &str, value: &mut Value) -> Result<(), String> 
 pub(crate) fn created(resource: &str, value: &mut Value) -> Result<(), String> {
     let kind = kind(resource)?;
     schema::check_fields(kind, value).map_err(words)?;
-    schema::default(kind, value);
-    validate::new_object(kind, value).map_err(words)
+    api::kinds::default(kind, value);
+    api::validation::create(kind, value).map_err(words)
 }
 
 /// Validates an object whose status is new. The quality of service of a pod stays, if the node does not tell it.
@@ -35,5 +35,5 @@ pub(crate) fn updated(resource: &str, old: &Value, new: &mut Value) -> Result<()
         new["status"]["qosClass"] = old["status"]["qosClass"].clone();
     }
     schema::check_fields(kind, new).map_err(words)?;
-    validate::update(kind, old, new, "status").map_err(words)
+    api::validation::update(kind, old, new, "status").map_err(words)
 }

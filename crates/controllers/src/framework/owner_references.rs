@@ -1,6 +1,6 @@
 //! Builds and edits owner references, and finds the objects that a controller owns or may adopt.
-use api::facet::Owner;
 use api::object::Object;
+use api::object::facet::Owner;
 use api::object::key::Key;
 use api::selector::LabelSelector;
 use api::unstructured::{list, set, text};

@@ -15,7 +15,7 @@ pub fn job(spec: Value) -> Value {
         job["spec"][member] = value.clone();
     }
     let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == JOBS).expect("jobs");
-    api::schema::default(kind, &mut job);
+    api::kinds::default(kind, &mut job);
     job
 }
 

@@ -1,6 +1,6 @@
 //! Admits pods to this node: resources, node affinity, host ports, `NoExecute` taints (kubelet: `lifecycle/predicate.go`). Pure.
 //! Pods bound by `spec.nodeName` or by another scheduler were checked by nobody before.
-use api::facet;
+use api::object::facet;
 use api::scheduling::{self, HostPort, host_ports};
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ pub struct Usage {
 impl Usage {
     #[must_use]
     pub fn of(pod: &Value) -> Self {
-        Self { amounts: facet::of("pods", pod).amounts, ports: host_ports(pod) }
+        Self { amounts: api::kinds::facet("pods", pod).amounts, ports: host_ports(pod) }
     }
 }
 
@@ -67,7 +67,7 @@ pub fn resize(usage: &Usage, node: &Value, others: &[&Usage]) -> Result<(), (&'s
 /// The first resource that lacks, and how much of it.
 fn resources(usage: &Usage, node: &Value, others: &[&Usage]) -> Result<(), (Box<str>, String)> {
     // What the node does not list is given by somebody else, if at all.
-    let room = facet::of("nodes", node).amounts;
+    let room = api::kinds::facet("nodes", node).amounts;
     for (resource, capacity) in &room {
         let of = |usage: &Usage| {
             let mut amounts = usage.amounts.iter();

@@ -119,7 +119,7 @@ impl Now {
         deed: &AppliedCommand,
         resource: &str,
         namespace: &str,
-        owner: &api::facet::Owner,
+        owner: &api::object::facet::Owner,
         allows: impl Fn(&Object, &View) -> i64,
     ) -> i64 {
         let then = deed.read.get(resource, namespace, &owner.name).filter(|object| object.uid.0 == owner.uid);

@@ -1,7 +1,7 @@
 //! What watchers are promised: every event they want, in order, once; a wake for each batch that has one; and no cost when gone.
 use super::*;
-use api::facet::Facet;
 use api::object::Uid;
+use api::object::facet::Facet;
 use api::object::key::Key;
 use api::revision::Millis;
 use api::watch_event::EventType;

@@ -1,8 +1,8 @@
 //! Random voyages: entries of commands over a few keys, so that conditions hold and fail, objects come, change, go, and are retried.
 #![allow(dead_code, reason = "each test file uses its own part")]
 use api::command::{Change, Command, CommandId, Condition, Entry, Write};
-use api::facet::{Facet, Owner};
 use api::object::Body;
+use api::object::facet::{Facet, Owner};
 use api::object::key::Key;
 use api::record;
 use api::revision::{Millis, Revision};

@@ -1,5 +1,6 @@
 //! What containers, pods and claims ask for. It compares nothing.
-use crate::kinds::core::pod::resources::{self, Amounts, amounts};
+use crate::kinds::core::pod::resources::{self, amounts};
+use crate::quantity::Amounts;
 use serde_json::Value;
 
 /// What is asked for, and what may at most be used.

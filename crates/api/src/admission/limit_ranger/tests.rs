@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 fn town(item: Value) -> FakeCluster {
     let mut range = json!({"metadata": {"name": "r", "namespace": "a"}, "spec": {"limits": [item]}});
-    crate::schema::default(kind("limitranges"), &mut range);
+    crate::kinds::default(kind("limitranges"), &mut range);
     FakeCluster::default().with("limitranges", &range)
 }
 
 fn pod(resources: &Value) -> Value {
     let mut pod = json!({"metadata": {"name": "p", "namespace": "a"},
         "spec": {"containers": [{"name": "c", "image": "i", "resources": resources}]}});
-    crate::schema::default(kind("pods"), &mut pod);
+    crate::kinds::default(kind("pods"), &mut pod);
     pod
 }
 

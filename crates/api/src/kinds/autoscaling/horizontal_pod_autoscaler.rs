@@ -1,2 +1,275 @@
-//! The kind HorizontalPodAutoscaler.
-pub(crate) mod v1;
+//! HorizontalPodAutoscaler: scales a workload by metrics. It is stored as autoscaling/v2 and also served as v1.
+mod v1;
+
+use crate::kind::Kind;
+use crate::kinds::autoscaling::horizontal_pod_autoscaler::v1::default_metrics;
+use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::quantity::{Quantity, thousandths};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{child_path, items, not_negative, number, one_of, optional_one_of, require_name, text};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{labels, names};
+use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "horizontalpodautoscalers.autoscaling",
+    default: |kind, object| default(kind, object_mut(object, "spec")),
+    default_status,
+    validate_create,
+    validate_update,
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    conversion: Some(v1::CONVERSION),
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Reference", "What it scales.", |object, _| cells::reference(&object["spec"]["scaleTargetRef"])),
+    Column::text("Targets", "What is measured, and what it should be.", |object, _| targets_cell(object)),
+    Column::text("MinPods", "The fewest pods it asks for.", |object, _| {
+        cells::text_or(&object["spec"]["minReplicas"], "<unset>")
+    }),
+    Column::count("MaxPods", "The most pods it asks for.", |object| number(&object["spec"], "maxReplicas")),
+    Column::count("Replicas", "How many pods there are.", |object| number(&object["status"], "currentReplicas")),
+    Column::AGE,
+];
+
+const WINDOW_SECONDS_MAX: i64 = 3_600;
+const PERIOD_SECONDS_MAX: i64 = 1_800;
+/// Kinds of metrics, and the members that tell of them, in the order in which Kubernetes looks for them.
+const METRICS: [(&str, &str); 5] = [
+    ("Object", "object"),
+    ("External", "external"),
+    ("Pods", "pods"),
+    ("Resource", "resource"),
+    ("ContainerResource", "containerResource"),
+];
+const METRIC_KINDS: [&str; 5] = ["ContainerResource", "External", "Object", "Pods", "Resource"];
+
+/// What an autoscaler scales by, in the newer form, and how fast.
+fn default(kind: &Kind, spec: &mut Value) {
+    set(spec, "minReplicas", json!(1));
+    if &*kind.version != "v2" {
+        return;
+    }
+    if spec["metrics"].as_array().is_none_or(Vec::is_empty) && spec.is_object() {
+        spec["metrics"] = default_metrics();
+    }
+    if !spec["behavior"].is_object() {
+        return;
+    }
+    let behavior = object_mut(spec, "behavior");
+    let up = object_mut(behavior, "scaleUp");
+    set(up, "stabilizationWindowSeconds", json!(0));
+    set(up, "selectPolicy", json!("Max"));
+    let fast = json!([{"type": "Pods", "value": 4, "periodSeconds": 15}, {"type": "Percent", "value": 100, "periodSeconds": 15}]);
+    set(up, "policies", fast);
+    let down = object_mut(behavior, "scaleDown");
+    set(down, "selectPolicy", json!("Max"));
+    set(down, "policies", json!([{"type": "Percent", "value": 100, "periodSeconds": 15}]));
+}
+
+fn default_status(kind: &Kind) -> Value {
+    if v1::CONVERSION.applies_to(kind) {
+        json!({"currentReplicas": 0, "desiredReplicas": 0})
+    } else {
+        json!({"desiredReplicas": 0})
+    }
+}
+
+fn validate_create(kind: &Kind, object: &Value, errors: &mut FieldErrors) {
+    validate_spec(&v1::CONVERSION.storage_form(kind, object)["spec"], 1, errors);
+}
+
+/// An autoscaler whose `minReplicas` is already 0 may keep that value.
+fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErrors) {
+    if old["spec"] != new["spec"] {
+        let min = i64::from(old["spec"]["minReplicas"] != 0);
+        validate_spec(&v1::CONVERSION.storage_form(kind, new)["spec"], min, errors);
+    }
+}
+
+/// `least`: the fewest replicas it may ask for.
+fn validate_spec(spec: &Value, min: i64, errors: &mut FieldErrors) {
+    let (fewest, max) = (&spec["minReplicas"], number(spec, "maxReplicas"));
+    if fewest.as_i64().is_some_and(|fewest| fewest < min) {
+        let detail = format!("must be greater than or equal to {min}");
+        errors.invalid("spec.minReplicas", fewest, &detail);
+    }
+    if max < 1 {
+        errors.invalid("spec.maxReplicas", &max.into(), "must be greater than 0");
+    }
+    if fewest.as_i64().is_some_and(|fewest| max < fewest) {
+        errors.invalid("spec.maxReplicas", &max.into(), "must be greater than or equal to `minReplicas`");
+    }
+    validate_reference(&spec["scaleTargetRef"], "spec.scaleTargetRef", errors);
+    let metrics = items(spec, "metrics");
+    for (index, metric) in metrics.iter().enumerate() {
+        validate_metric(metric, &format!("spec.metrics[{index}]"), errors);
+    }
+    let outside = metrics.iter().any(|metric| matches!(text(metric, "type"), "Object" | "External"));
+    if *fewest == 0 && !outside {
+        let detail = "must specify at least one Object or External metric to support scaling to zero replicas";
+        errors.forbidden("spec.metrics", detail);
+    }
+    for way in ["scaleUp", "scaleDown"] {
+        let rules = &spec["behavior"][way];
+        if rules.is_object() {
+            validate_scaling_rules(rules, &format!("spec.behavior.{way}"), errors);
+        }
+    }
+}
+
+fn validate_reference(reference: &Value, path: &str, errors: &mut FieldErrors) {
+    for member in ["kind", "name"] {
+        require_name(reference, member, path, names::path_segment, errors);
+    }
+}
+
+fn validate_scaling_rules(rules: &Value, path: &str, errors: &mut FieldErrors) {
+    let window = &rules["stabilizationWindowSeconds"];
+    let field = child_path(path, "stabilizationWindowSeconds");
+    match window.as_i64() {
+        Some(seconds) if seconds < 0 => {
+            errors.invalid(field, window, "must be greater than or equal to zero");
+        }
+        Some(seconds) if seconds > WINDOW_SECONDS_MAX => {
+            errors.invalid(field, window, &format!("must be less than or equal to {WINDOW_SECONDS_MAX}"));
+        }
+        _ => {}
+    }
+    optional_one_of(rules, "selectPolicy", path, &["Disabled", "Max", "Min"], errors);
+    let policies = items(rules, "policies");
+    if policies.is_empty() {
+        errors.required(child_path(path, "policies"), "must specify at least one Policy");
+    }
+    for (index, policy) in policies.iter().enumerate() {
+        let path = format!("{path}.policies[{index}]");
+        one_of(&child_path(&path, "type"), text(policy, "type"), &["Percent", "Pods"], errors);
+        let (value, period) = (number(policy, "value"), number(policy, "periodSeconds"));
+        if value <= 0 {
+            errors.invalid(child_path(&path, "value"), &value.into(), "must be greater than zero");
+        }
+        if period <= 0 {
+            errors.invalid(child_path(&path, "periodSeconds"), &period.into(), "must be greater than zero");
+        }
+        if period > PERIOD_SECONDS_MAX {
+            let detail = format!("must be less than or equal to {PERIOD_SECONDS_MAX}");
+            errors.invalid(child_path(&path, "periodSeconds"), &period.into(), &detail);
+        }
+    }
+}
+
+fn validate_metric(metric: &Value, path: &str, errors: &mut FieldErrors) {
+    let kind = text(metric, "type");
+    if kind.is_empty() {
+        errors.required(child_path(path, "type"), "must specify a metric source type");
+    }
+    one_of(&child_path(path, "type"), kind, &METRIC_KINDS, errors);
+    let messages: Vec<&str> =
+        METRICS.iter().map(|(_, member)| *member).filter(|member| metric[*member].is_object()).collect();
+    if let Some(first) = messages.first() {
+        validate_metric_source(first, &metric[*first], &child_path(path, first), errors);
+    }
+    let Some((_, expected)) = METRICS.iter().find(|(known, _)| *known == kind) else { return };
+    if !metric[*expected].is_object() {
+        errors.required(child_path(path, expected), "must populate information for the given metric source");
+    }
+    if messages.len() > 1 {
+        for other in messages.iter().filter(|member| *member != expected) {
+            errors.forbidden(child_path(path, other), "must populate the given metric source only");
+        }
+    }
+}
+
+fn validate_metric_source(member: &str, source: &Value, path: &str, errors: &mut FieldErrors) {
+    let (goal, field) = (&source["target"], child_path(path, "target"));
+    if member == "object" {
+        validate_reference(&source["describedObject"], &child_path(path, "describedObject"), errors);
+    }
+    if matches!(member, "object" | "external" | "pods") {
+        require_name(&source["metric"], "name", &child_path(path, "metric"), names::path_segment, errors);
+        if source["metric"]["selector"].is_object() {
+            labels::validate_selector(&source["metric"]["selector"], &format!("{path}.metric.selector"), errors);
+        }
+    }
+    if matches!(member, "resource" | "containerResource") && text(source, "name").is_empty() {
+        errors.required(child_path(path, "name"), "must specify a resource name");
+    }
+    if member == "containerResource" && text(source, "container").is_empty() {
+        errors.required(child_path(path, "container"), "must specify a container");
+    }
+    validate_metric_target(goal, &field, errors);
+    let (value, average) = (!goal["value"].is_null(), !goal["averageValue"].is_null());
+    let share = !goal["averageUtilization"].is_null();
+    match member {
+        "object" if !value && !average => {
+            errors.required(child_path(&field, "averageValue"), "must set either a target value or averageValue");
+        }
+        "external" if !value && !average => {
+            let detail = "must set either a target value for metric or a per-pod target";
+            errors.required(child_path(&field, "averageValue"), detail);
+        }
+        "external" if value && average => {
+            let detail = "may not set both a target value for metric and a per-pod target";
+            errors.forbidden(child_path(&field, "value"), detail);
+        }
+        "pods" if !average => {
+            errors.required(child_path(&field, "averageValue"), "must specify a positive target averageValue");
+        }
+        "resource" | "containerResource" if !share && !average => {
+            let detail = "must set either a target raw value or a target utilization";
+            errors.required(child_path(&field, "averageUtilization"), detail);
+        }
+        "resource" | "containerResource" if share && average => {
+            let detail = "may not set both a target raw value and a target utilization";
+            errors.forbidden(child_path(&field, "averageValue"), detail);
+        }
+        _ => {}
+    }
+}
+
+fn validate_metric_target(target: &Value, path: &str, errors: &mut FieldErrors) {
+    match text(target, "type") {
+        "" => errors.required(child_path(path, "type"), "must specify a metric target type"),
+        kind if !matches!(kind, "Utilization" | "Value" | "AverageValue") => {
+            let detail = "must be either Utilization, Value, or AverageValue";
+            errors.invalid_text(child_path(path, "type"), kind, detail);
+        }
+        _ => {}
+    }
+    for member in ["value", "averageValue"] {
+        let amount = text(target, member);
+        let positive = thousandths(amount) > 0 && Quantity::parse(amount).is_ok_and(|amount| !amount.is_negative());
+        if !amount.is_empty() && !positive {
+            errors.invalid_text(child_path(path, member), amount, "must be positive");
+        }
+    }
+    let share = &target["averageUtilization"];
+    if share.as_i64().is_some_and(|share| share < 1) {
+        errors.invalid(child_path(path, "averageUtilization"), share, "must be greater than 0");
+    }
+}
+
+fn validate_status(status: &Value, errors: &mut FieldErrors) {
+    not_negative(status, "status", &["currentReplicas", "desiredReplicas"], errors);
+}
+
+fn targets_cell(value: &Value) -> String {
+    let current = cells::list(&value["status"]["currentMetrics"]);
+    let shown = cells::list(&value["spec"]["metrics"]).iter().enumerate().map(|(index, metric)| {
+        let wanted = metric["resource"]["target"]["averageUtilization"].as_i64();
+        let have = current.get(index).and_then(|now| now["resource"]["current"]["averageUtilization"].as_i64());
+        let name = cells::scalar(&metric["resource"]["name"]).unwrap_or_default();
+        let percent =
+            |number: Option<i64>| number.map_or_else(|| "<unknown>".to_owned(), |number| format!("{number}%"));
+        format!("{name}: {}/{}", percent(have), percent(wanted))
+    });
+    cells::join(shown, "<none>").replace(',', ", ")
+}

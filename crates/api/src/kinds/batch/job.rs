@@ -1,3 +1,266 @@
-//! The kind Job.
-pub(crate) mod policies;
-pub(crate) mod status;
+//! Job: runs pods until enough of them have succeeded.
+mod policies;
+mod status;
+
+use crate::format::age;
+use crate::kinds::apps::workload;
+use crate::kinds::core::pod;
+use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
+use crate::kinds::selectable_fields::{SelectableField, scalar_or};
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::revision::Millis;
+use crate::selector::LabelSelector;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{
+    go_map, go_selector, immutable, invalid_formatted, not_negative, number, one_of, text,
+};
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
+use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "jobs.batch",
+    default: |_, object| default(object_mut(object, "spec")),
+    validate: |_, object, errors| validate_spec(&object["spec"], "spec", errors),
+    validate_create: |_, object, errors| validate_create(object, errors),
+    validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, old, new, errors| status::validate_update(old, new, errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    selectable_fields: &[SelectableField::computed("status.successful", |job| {
+        scalar_or(&job["status"]["succeeded"], "0")
+    })],
+    columns: COLUMNS,
+    pod_template: Some("spec.template"),
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Status", "What state it is in.", |object, _| status_cell(object)),
+    Column::text("Completions", "How many pods have succeeded, of how many.", |object, _| completions_cell(object)),
+    Column::text("Duration", "How long it took, or has taken so far.", |object, now| {
+        duration_cell(&object["status"], now)
+    }),
+    Column::AGE,
+    workload::CONTAINERS_COLUMN,
+    workload::IMAGES_COLUMN,
+    workload::SELECTOR_COLUMN,
+];
+
+/// What may be said anew of the pods of a Job that has not begun: where they may go, and what is written on them.
+const MUTABLE_SCHEDULING_FIELDS: [&str; 3] = ["nodeSelector", "tolerations", "schedulingGates"];
+/// Pods at once, and failed indexes that are told, of a Job whose pods have indexes.
+const INDEXED_MAX: i64 = 100_000;
+/// Beyond so many completions, one that counts failures by index may run and tell of fewer.
+const COMPLETIONS_MANY: i64 = 100_000;
+const MANY_PARALLEL_MAX: i64 = 10_000;
+const MANY_FAILED_MAX: i64 = 10_000;
+
+fn default(spec: &mut Value) {
+    if is_missing(spec, "completions") && is_missing(spec, "parallelism") {
+        set(spec, "completions", json!(1));
+    }
+    set(spec, "parallelism", json!(1));
+    let limit = if is_missing(spec, "backoffLimitPerIndex") { 6 } else { i32::MAX };
+    set(spec, "backoffLimit", json!(limit));
+    set(spec, "completionMode", json!("NonIndexed"));
+    set(spec, "suspend", json!(false));
+    let replaced = if is_missing(spec, "podFailurePolicy") { "TerminatingOrFailed" } else { "Failed" };
+    set(spec, "podReplacementPolicy", json!(replaced));
+    default_pod_failure_policy(spec);
+    pod::defaults::default_template(object_mut(spec, "template"));
+}
+
+/// A condition of a failed pod that is named is one that it has.
+pub(crate) fn default_pod_failure_policy(job: &mut Value) {
+    if is_missing(job, "podFailurePolicy") {
+        return;
+    }
+    for rule in items_mut(object_mut(job, "podFailurePolicy"), "rules") {
+        for pattern in items_mut(rule, "onPodConditions") {
+            set(pattern, "status", json!("True"));
+        }
+    }
+}
+
+/// The spec of a Job, or of a CronJob's jobs, at `path`.
+pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let counts = [
+        "parallelism",
+        "completions",
+        "activeDeadlineSeconds",
+        "backoffLimit",
+        "ttlSecondsAfterFinished",
+        "backoffLimitPerIndex",
+        "maxFailedIndexes",
+    ];
+    not_negative(spec, path, &counts, errors);
+    if spec["maxFailedIndexes"].is_number() && spec["backoffLimitPerIndex"].is_null() {
+        errors.required(format!("{path}.backoffLimitPerIndex"), "when maxFailedIndexes is specified");
+    }
+    policies::validate_managed_by(spec, path, errors);
+    validate_completion_mode(spec, path, errors);
+    policies::validate(spec, path, errors);
+    pod::validation::validate_template(&spec["template"], &format!("{path}.template"), errors);
+    let (field, policy) =
+        (format!("{path}.template.spec.restartPolicy"), text(&spec["template"]["spec"], "restartPolicy"));
+    if matches!(policy, "Always" | "") {
+        errors.required(field, "valid values: \"OnFailure\", \"Never\"");
+    } else if !matches!(policy, "OnFailure" | "Never") {
+        one_of(&field, policy, &["OnFailure", "Never"], errors);
+    } else if policy != "Never" && !spec["podFailurePolicy"].is_null() {
+        let detail = "only \"Never\" is supported when podFailurePolicy is specified";
+        errors.invalid_text(field, policy, detail);
+    }
+}
+
+/// What depends on whether each of its pods has an index.
+fn validate_completion_mode(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let mode = text(spec, "completionMode");
+    if !mode.is_empty() {
+        one_of(&format!("{path}.completionMode"), mode, &["NonIndexed", "Indexed"], errors);
+    }
+    match mode {
+        "Indexed" => validate_indexed(spec, path, errors),
+        "NonIndexed" | "" => {
+            for member in ["backoffLimitPerIndex", "maxFailedIndexes"].into_iter().filter(|m| spec[*m].is_number()) {
+                errors.invalid(format!("{path}.{member}"), &spec[member], "requires indexed completion mode");
+            }
+        }
+        _ => {}
+    }
+}
+
+fn validate_indexed(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let completions = spec["completions"].as_i64();
+    if completions.is_none() {
+        errors.required(format!("{path}.completions"), "when completion mode is Indexed");
+    }
+    let mut at_most = |member: &str, max: i64, when: &str| {
+        if number(spec, member) > max {
+            let detail = format!("must be less than or equal to {max}{when}");
+            errors.invalid(format!("{path}.{member}"), &spec[member], &detail);
+        }
+    };
+    at_most("parallelism", INDEXED_MAX, " when completion mode is Indexed");
+    at_most("maxFailedIndexes", INDEXED_MAX, "");
+    let many = completions.is_some_and(|completions| completions > COMPLETIONS_MANY);
+    if many && !spec["backoffLimitPerIndex"].is_null() {
+        let when = format!(" when completions are above {COMPLETIONS_MANY} and used with backoff limit per index");
+        at_most("parallelism", MANY_PARALLEL_MAX, &when);
+        at_most("maxFailedIndexes", MANY_FAILED_MAX, &when);
+        if spec["maxFailedIndexes"].is_null() {
+            let detail = format!("must be specified when completions is above {COMPLETIONS_MANY}");
+            errors.required(format!("{path}.maxFailedIndexes"), &detail);
+        }
+    }
+    if completions.is_some_and(|completions| number(spec, "maxFailedIndexes") > completions) {
+        let detail = "must be less than or equal to completions";
+        errors.invalid(format!("{path}.maxFailedIndexes"), &spec["maxFailedIndexes"], detail);
+    }
+}
+
+/// Its pods' names are host names. Its selector is made for it, unless it says that it brings its own.
+fn validate_create(value: &Value, errors: &mut FieldErrors) {
+    let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
+    let completions = number(spec, "completions");
+    if text(spec, "completionMode") == "Indexed" && completions > 0 {
+        let host = format!("{own}-{}", completions - 1);
+        if !names::label(&host).is_empty() {
+            let detail = format!("will not able to create pod with invalid DNS label: {host}");
+            errors.invalid_text("metadata.name", own, &detail);
+        }
+    }
+    let selector = &spec["selector"];
+    if spec["manualSelector"] != true {
+        if !selector.is_null() {
+            invalid_formatted("spec.selector", &go_selector(selector), "`selector` not auto-generated", errors);
+        }
+        return;
+    }
+    if selector.is_null() {
+        errors.required("spec.selector", "");
+        return;
+    }
+    let labels = &spec["template"]["metadata"]["labels"];
+    if !LabelSelector::of(selector).is_ok_and(|selector| selector.matches_map(labels)) {
+        let detail = "`selector` does not match template `labels`";
+        invalid_formatted("spec.template.metadata.labels", &go_map(labels), detail, errors);
+    }
+}
+
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    if text(new, "completionMode") != "Indexed" {
+        immutable(&old["completions"], &new["completions"], "spec.completions", errors);
+    } else if old["completions"] != new["completions"]
+        && !new["completions"].is_null()
+        && number(new, "completions") != number(new, "parallelism")
+    {
+        let detail = "can only be modified in tandem with spec.parallelism";
+        errors.invalid("spec.completions", &new["completions"], detail);
+    }
+    immutable(&old["selector"], &new["selector"], "spec.selector", errors);
+    let (before, after) = (&old["template"], &new["template"]);
+    if old["suspend"] != true || without_mutable_fields(before) != without_mutable_fields(after) {
+        immutable(before, after, "spec.template", errors);
+    }
+    for member in ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"] {
+        immutable(&old[member], &new[member], &format!("spec.{member}"), errors);
+    }
+}
+
+/// What stays of a template even before its Job has begun.
+fn without_mutable_fields(template: &Value) -> Value {
+    let mut template = template.clone();
+    if let Some(meta) = template["metadata"].as_object_mut() {
+        meta.retain(|member, _| !matches!(member.as_str(), "labels" | "annotations"));
+    }
+    if let Some(spec) = template["spec"].as_object_mut() {
+        spec.retain(|member, _| !MUTABLE_SCHEDULING_FIELDS.contains(&member.as_str()));
+        let affinity = spec.get_mut("affinity").and_then(Value::as_object_mut);
+        if affinity.is_some_and(|affinity| {
+            affinity.remove("nodeAffinity");
+            affinity.is_empty()
+        }) {
+            spec.remove("affinity");
+        }
+    }
+    for member in ["metadata", "spec"] {
+        if template[member].as_object().is_none_or(serde_json::Map::is_empty) {
+            template[member] = Value::Null;
+        }
+    }
+    template
+}
+
+fn status_cell(job: &Value) -> String {
+    let ended = [("Complete", "Complete"), ("Failed", "Failed")]
+        .into_iter()
+        .find(|(kind, _)| cells::is_condition_true(job, kind));
+    match ended {
+        Some((_, word)) => word.into(),
+        None if !job["metadata"]["deletionTimestamp"].is_null() => "Terminating".into(),
+        None if cells::is_condition_true(job, "Suspended") => "Suspended".into(),
+        None if cells::is_condition_true(job, "FailureTarget") => "FailureTarget".into(),
+        None if cells::is_condition_true(job, "SuccessCriteriaMet") => "SuccessCriteriaMet".into(),
+        None => "Running".into(),
+    }
+}
+
+fn completions_cell(job: &Value) -> String {
+    let done = job["status"]["succeeded"].as_i64().unwrap_or(0);
+    match (job["spec"]["completions"].as_i64(), job["spec"]["parallelism"].as_i64().unwrap_or(0)) {
+        (Some(wanted), _) => format!("{done}/{wanted}"),
+        (None, many) if many > 1 => format!("{done}/1 of {many}"),
+        (None, _) => format!("{done}/1"),
+    }
+}
+
+fn duration_cell(status: &Value, now: Millis) -> String {
+    let Some(start) = status["startTime"].as_str().and_then(Millis::parse) else { return String::new() };
+    let end = status["completionTime"].as_str().and_then(Millis::parse).unwrap_or(now);
+    age::between(end.0.saturating_sub(start.0))
+}

@@ -1,10 +1,46 @@
-//! CertificateSigningRequest: what is asked for, who may say what of it. It signs nothing and reads no key.
+//! CertificateSigningRequest: asks a signer for an X.509 certificate.
 use crate::format::base64;
-use crate::validation::checks::{all, at, items, one_of, text, texts};
-use crate::validation::invalid::FieldErrors;
+use crate::kinds::selectable_fields::SelectableField;
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{child_path, invalid_each, items, one_of, text, texts};
+use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "certificatesigningrequests.certificates.k8s.io",
+    validate_name: |_, _| Vec::new(),
+    validate: |_, object, errors| validate(object, errors),
+    validate_update: |_, old, new, errors| validate_update(old, new, "", errors),
+    subresources: &[
+        SubresourceStrategy {
+            validate_update: |_, old, new, errors| validate_update(old, new, "status", errors),
+            ..SubresourceStrategy::STATUS
+        },
+        SubresourceStrategy {
+            name: "approval",
+            validate_update: |_, old, new, errors| validate_update(old, new, "approval", errors),
+            ..SubresourceStrategy::NONE
+        },
+    ],
+    selectable_fields: &[SelectableField::at("spec.signerName")],
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::AGE,
+    Column::text("SignerName", "Who is to sign.", |object, _| cells::text_or(&object["spec"]["signerName"], "<none>")),
+    Column::text("Requestor", "Who asked.", |object, _| cells::text_or(&object["spec"]["username"], "")),
+    Column::text("RequestedDuration", "How long the certificate is to be good.", |object, _| {
+        cells::text_or(&object["spec"]["expirationSeconds"], "<none>")
+    }),
+    Column::text("Condition", "What has become of it.", |object, _| condition_cell(object)),
+];
 
 const USAGES: [&str; 23] = [
     "any",
@@ -37,79 +73,79 @@ const SECONDS_MIN: i64 = 600;
 /// Conditions that are true or not there.
 const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
-pub(crate) fn request(value: &Value, problems: &mut FieldErrors) {
+fn validate(value: &Value, errors: &mut FieldErrors) {
     let spec = &value["spec"];
     let asked = text(spec, "request");
     let pem = base64::decode(asked).unwrap_or_default();
     if !String::from_utf8_lossy(&pem).contains("-----BEGIN CERTIFICATE REQUEST-----") {
-        problems.invalid("spec.request", &spec["request"], "PEM block type must be CERTIFICATE REQUEST");
+        errors.invalid("spec.request", &spec["request"], "PEM block type must be CERTIFICATE REQUEST");
     }
     let usages = texts(spec, "usages");
     if usages.is_empty() {
-        problems.required("spec.usages", "");
+        errors.required("spec.usages", "");
     }
-    for (place, usage) in usages.iter().enumerate() {
-        one_of(&format!("spec.usages[{place}]"), usage, &USAGES, problems);
+    for (index, usage) in usages.iter().enumerate() {
+        one_of(&format!("spec.usages[{index}]"), usage, &USAGES, errors);
     }
     let mut seen = BTreeSet::new();
-    for (place, usage) in usages.iter().enumerate() {
+    for (index, usage) in usages.iter().enumerate() {
         if !seen.insert(*usage) {
-            problems.duplicate(format!("spec.usages[{place}]"), &(*usage).into());
+            errors.duplicate(format!("spec.usages[{index}]"), &(*usage).into());
         }
     }
     let signer = text(spec, "signerName");
     if signer == LEGACY_SIGNER {
-        let why = "the legacy signerName is not allowed via this API version";
-        problems.invalid_text("spec.signerName", signer, why);
+        let detail = "the legacy signerName is not allowed via this API version";
+        errors.invalid_text("spec.signerName", signer, detail);
     } else {
-        self::signer(signer, "spec.signerName", problems);
+        validate_signer_name(signer, "spec.signerName", errors);
     }
     let seconds = &spec["expirationSeconds"];
     if seconds.as_i64().is_some_and(|seconds| seconds < SECONDS_MIN) {
-        let why = "may not specify a duration less than 600 seconds (10 minutes)";
-        problems.invalid("spec.expirationSeconds", seconds, why);
+        let detail = "may not specify a duration less than 600 seconds (10 minutes)";
+        errors.invalid("spec.expirationSeconds", seconds, detail);
     }
-    conditions(&value["status"], problems);
+    validate_conditions(&value["status"], errors);
 }
 
-fn signer(own: &str, path: &str, problems: &mut FieldErrors) {
+fn validate_signer_name(own: &str, path: &str, errors: &mut FieldErrors) {
     if own.is_empty() {
-        problems.required(path, "");
+        errors.required(path, "");
         return;
     }
     let [domain, rest] = own.split('/').collect::<Vec<_>>()[..] else {
-        let why = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
-        problems.invalid_text(path, own, why);
+        let detail = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
+        errors.invalid_text(path, own, detail);
         return;
     };
-    if let Some((label, whys)) =
-        domain.split('.').map(|label| (label, names::label(label))).find(|(_, whys)| !whys.is_empty())
+    if let Some((label, details)) =
+        domain.split('.').map(|label| (label, names::label(label))).find(|(_, details)| !details.is_empty())
     {
-        let whys = whys.into_iter().map(|why| format!("validating label {label:?}: {why}"));
-        all(path, domain, whys.collect(), problems);
+        let details = details.into_iter().map(|detail| format!("validating label {label:?}: {detail}"));
+        invalid_each(path, domain, details.collect(), errors);
     }
     if !domain.contains('.') {
-        problems.invalid_text(path, domain, "should be a domain with at least two segments separated by dots");
+        errors.invalid_text(path, domain, "should be a domain with at least two segments separated by dots");
     }
-    if let Some((label, whys)) =
-        rest.split('.').map(|label| (label, names::subdomain(label))).find(|(_, whys)| !whys.is_empty())
+    if let Some((label, details)) =
+        rest.split('.').map(|label| (label, names::subdomain(label))).find(|(_, details)| !details.is_empty())
     {
-        let whys = whys.into_iter().map(|why| format!("validating label {label:?}: {why}"));
-        all(path, rest, whys.collect(), problems);
+        let details = details.into_iter().map(|detail| format!("validating label {label:?}: {detail}"));
+        invalid_each(path, rest, details.collect(), errors);
     }
 }
 
-fn conditions(status: &Value, problems: &mut FieldErrors) {
+fn validate_conditions(status: &Value, errors: &mut FieldErrors) {
     let (mut seen, field) = (BTreeSet::new(), "status.conditions");
-    for (place, condition) in items(status, "conditions").iter().enumerate() {
-        let (path, kind) = (format!("{field}[{place}]"), text(condition, "type"));
+    for (index, condition) in items(status, "conditions").iter().enumerate() {
+        let (path, kind) = (format!("{field}[{index}]"), text(condition, "type"));
         if kind.is_empty() {
-            problems.required(at(&path, "type"), "");
+            errors.required(child_path(&path, "type"), "");
         }
         let allowed: &[&str] = if DECISIONS.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
         match text(condition, "status") {
-            "" => problems.required(at(&path, "status"), ""),
-            found => one_of(&at(&path, "status"), found, allowed, problems),
+            "" => errors.required(child_path(&path, "status"), ""),
+            found => one_of(&child_path(&path, "status"), found, allowed, errors),
         }
         let other = match kind {
             "Approved" => "Denied",
@@ -117,54 +153,54 @@ fn conditions(status: &Value, problems: &mut FieldErrors) {
             _ => "",
         };
         if seen.contains(other) {
-            let why = "Approved and Denied conditions are mutually exclusive";
-            problems.invalid_text(at(&path, "type"), kind, why);
+            let detail = "Approved and Denied conditions are mutually exclusive";
+            errors.invalid_text(child_path(&path, "type"), kind, detail);
         }
         if !seen.insert(kind) {
-            problems.duplicate(at(&path, "type"), &condition["type"]);
+            errors.duplicate(child_path(&path, "type"), &condition["type"]);
         }
     }
 }
 
 /// What was decided stays, and only `/approval` decides; only `/status` brings the certificate, once.
-pub(crate) fn change(old: &Value, new: &Value, subresource: &str, problems: &mut FieldErrors) {
+fn validate_update(old: &Value, new: &Value, subresource: &str, errors: &mut FieldErrors) {
     let (before, after) = (&old["status"], &new["status"]);
     let of = |status: &Value, kind: &str| -> Vec<Value> {
         items(status, "conditions").iter().filter(|condition| condition["type"] == kind).cloned().collect()
     };
     for kind in DECISIONS {
         if of(after, kind).len() < of(before, kind).len() {
-            let why = format!("updates may not remove a condition of type {kind:?}");
-            problems.forbidden("status.conditions", &why);
+            let detail = format!("updates may not remove a condition of type {kind:?}");
+            errors.forbidden("status.conditions", &detail);
         }
     }
     if subresource != "approval" {
         for kind in ["Approved", "Denied"] {
             let (before, after) = (of(before, kind), of(after, kind));
             if after.len() > before.len() {
-                let why = format!("updates may not add a condition of type {kind:?}");
-                problems.forbidden("status.conditions", &why);
+                let detail = format!("updates may not add a condition of type {kind:?}");
+                errors.forbidden("status.conditions", &detail);
             } else if after.len() == before.len() && after != before {
-                let why = format!("updates may not modify a condition of type {kind:?}");
-                problems.forbidden("status.conditions", &why);
+                let detail = format!("updates may not modify a condition of type {kind:?}");
+                errors.forbidden("status.conditions", &detail);
             }
         }
     }
     if before["conditions"] != after["conditions"] {
-        conditions(after, problems);
+        validate_conditions(after, errors);
     }
     if before["certificate"] != after["certificate"] {
         if subresource != "status" {
-            problems.forbidden("status.certificate", "updates may not set certificate content");
+            errors.forbidden("status.certificate", "updates may not set certificate content");
         } else if !text(before, "certificate").is_empty() {
-            problems.forbidden("status.certificate", "updates may not modify existing certificate content");
+            errors.forbidden("status.certificate", "updates may not modify existing certificate content");
         } else {
-            certificate(text(after, "certificate"), problems);
+            validate_certificate(text(after, "certificate"), errors);
         }
     }
 }
 
-fn certificate(encoded: &str, problems: &mut FieldErrors) {
+fn validate_certificate(encoded: &str, errors: &mut FieldErrors) {
     let pem = base64::decode(encoded).unwrap_or_default();
     let pem = String::from_utf8_lossy(&pem);
     let mut blocks = pem.match_indices("-----BEGIN ").map(|(start, begin)| {
@@ -178,10 +214,23 @@ fn certificate(encoded: &str, problems: &mut FieldErrors) {
             other = other.or(Some(block));
         }
     }
-    let why = match other {
+    let detail = match other {
         Some(block) => format!("only CERTIFICATE PEM blocks are allowed, found {block:?}"),
         None if !any => "must contain at least one CERTIFICATE PEM block".to_owned(),
         None => return,
     };
-    problems.invalid_text("status.certificate", "<certificate data>", &why);
+    errors.invalid_text("status.certificate", "<certificate data>", &detail);
+}
+
+fn condition_cell(request: &Value) -> String {
+    let mut words: Vec<&str> = Vec::new();
+    for kind in ["Approved", "Denied", "Failed"] {
+        if cells::condition(request, kind).is_some() {
+            words.push(kind);
+        }
+    }
+    if request["status"]["certificate"].as_str().is_some_and(|text| !text.is_empty()) {
+        words.push("Issued");
+    }
+    cells::join(words.into_iter(), "Pending")
 }

@@ -1,16 +1,62 @@
-//! Events of both groups. They are kept in the core group's shape, and complained of in the words of that shape.
-//! It never asks whether what an event tells of is there.
+//! Event: reports something that happened to an object. Events of `events.k8s.io` use this strategy too: they are
+//! stored as core Events, and validation errors name the core fields.
 use crate::kind::Kind;
-use crate::kinds::events::event;
-use crate::validation::checks::{all, at, demanded, immutable, number, text};
-use crate::validation::invalid::FieldErrors;
+use crate::kinds::events::event::CONVERSION;
+use crate::kinds::selectable_fields::SelectableField;
+use crate::kinds::strategy::{QuotaEvaluator, Strategy};
+use crate::revision::Millis;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{child_path, immutable, invalid_each, number, require_text, text};
+use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "events",
+    validate_name,
+    validate,
+    validate_create,
+    validate_update,
+    conversion: Some(CONVERSION),
+    selectable_fields: &[
+        SelectableField::at("involvedObject.apiVersion"),
+        SelectableField::at("involvedObject.fieldPath"),
+        SelectableField::at("involvedObject.kind"),
+        SelectableField::at("involvedObject.name"),
+        SelectableField::at("involvedObject.namespace"),
+        SelectableField::at("involvedObject.resourceVersion"),
+        SelectableField::at("involvedObject.uid"),
+        SelectableField::at("reason"),
+        SelectableField::at("reportingComponent"),
+        SelectableField::computed("source", source_field),
+        SelectableField::at("type"),
+    ],
+    columns: COLUMNS,
+    quota: QuotaEvaluator::Exempt,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::text("Last Seen", "When it happened last.", |object, now| time_cell(object, true, now)),
+    Column::text("Type", "What sort it is.", |object, _| cells::text_or(&object["type"], "")),
+    Column::text("Reason", "Why, in one word.", |object, _| cells::text_or(&object["reason"], "")),
+    Column::text("Object", "What it happened to.", |object, _| object_cell(object)),
+    Column::text("Subobject", "The part of the object that it happened to.", |object, _| {
+        cells::text_or(&object["involvedObject"]["fieldPath"], "")
+    })
+    .wide(),
+    Column::text("Source", "Who told of it.", |object, _| source_cell(object)).wide(),
+    Column::text("Message", "What is to be said, in words.", |object, _| cells::text_or(&object["message"], "")),
+    Column::text("First Seen", "When it happened first.", |object, now| time_cell(object, false, now)).wide(),
+    Column::text("Count", "How often it happened.", |object, _| count_cell(object)).wide(),
+    Column::NAME.wide(),
+];
 
 const SHORT_MAX: usize = 128;
 const NOTE_MAX: usize = 1_024;
 /// Members that the younger group lets nobody change: as kept, as complained of.
-const KEPT: [(&str, &str); 12] = [
+const IMMUTABLE_FIELDS: [(&str, &str); 12] = [
     ("involvedObject", "involvedObject"),
     ("reason", "reason"),
     ("message", "message"),
@@ -26,90 +72,134 @@ const KEPT: [(&str, &str); 12] = [
 ];
 
 /// An event as a client of `kind` wrote it.
-pub(crate) fn event(kind: &Kind, value: &Value, problems: &mut FieldErrors) {
-    let event = event::to_storage(kind, value.clone());
+fn validate(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
+    let event = CONVERSION.storage_form(kind, value);
     let (own, about) = (text(&event["metadata"], "namespace"), text(&event["involvedObject"], "namespace"));
-    let mismatch = |problems: &mut FieldErrors| {
-        problems.invalid_text("involvedObject.namespace", about, "does not match event.namespace");
+    let mismatch = |errors: &mut FieldErrors| {
+        errors.invalid_text("involvedObject.namespace", about, "does not match event.namespace");
     };
     if event["eventTime"].is_null() {
         let fits = if about.is_empty() { matches!(own, "" | "default") } else { own == about };
         if !fits {
-            mismatch(problems);
+            mismatch(errors);
         }
     } else {
         if about.is_empty() && !matches!(own, "default" | "kube-system") {
-            mismatch(problems);
+            mismatch(errors);
         }
         let reporter = text(&event, "reportingComponent");
         if reporter.is_empty() {
-            problems.required("reportingController", "");
+            errors.required("reportingController", "");
         }
-        all("reportingController", reporter, names::qualified(reporter), problems);
+        invalid_each("reportingController", reporter, names::qualified(reporter), errors);
         for member in ["reportingInstance", "action", "reason"] {
-            demanded(&event, member, "", problems);
-            short(&event, member, SHORT_MAX, problems);
+            require_text(&event, member, "", errors);
+            validate_length(&event, member, SHORT_MAX, errors);
         }
-        short(&event, "message", NOTE_MAX, problems);
+        validate_length(&event, "message", NOTE_MAX, errors);
     }
-    all("namespace", own, names::subdomain(own), problems);
+    invalid_each("namespace", own, names::subdomain(own), errors);
 }
 
-fn short(event: &Value, member: &str, most: usize, problems: &mut FieldErrors) {
-    if text(event, member).len() > most {
-        problems.invalid_text(member, "", &format!("can have at most {most} characters"));
+fn validate_length(event: &Value, member: &str, max: usize, errors: &mut FieldErrors) {
+    if text(event, member).len() > max {
+        errors.invalid_text(member, "", &format!("can have at most {max} characters"));
     }
 }
 
 /// What the younger group asks of a new event.
-pub(crate) fn new_event(kind: &Kind, value: &Value, problems: &mut FieldErrors) {
+fn validate_create(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
     if kind.group.is_empty() {
         return;
     }
-    let event = event::to_storage(kind, value.clone());
-    series(&event, problems);
+    let event = CONVERSION.storage_form(kind, value);
+    validate_series(&event, errors);
     if event["eventTime"].is_null() {
-        problems.required("eventTime", "");
+        errors.required("eventTime", "");
     }
     let kind = text(&event, "type");
     if !matches!(kind, "Normal" | "Warning") {
-        problems.invalid_text("type", "", &format!("has invalid value: {kind}"));
+        errors.invalid_text("type", "", &format!("has invalid value: {kind}"));
     }
     for member in ["firstTimestamp", "lastTimestamp", "count"] {
         if !event[member].is_null() && event[member] != 0 {
-            problems.invalid_text(member, "", "needs to be unset");
+            errors.invalid_text(member, "", "needs to be unset");
         }
     }
     if ["component", "host"].iter().any(|member| !text(&event["source"], member).is_empty()) {
-        problems.invalid_text("source", "", "needs to be unset");
+        errors.invalid_text("source", "", "needs to be unset");
     }
 }
 
-fn series(event: &Value, problems: &mut FieldErrors) {
+fn validate_series(event: &Value, errors: &mut FieldErrors) {
     let series = &event["series"];
     if !series.is_object() {
         return;
     }
     if number(series, "count") < 2 {
-        problems.invalid_text("series.count", "", "should be at least 2");
+        errors.invalid_text("series.count", "", "should be at least 2");
     }
     if series["lastObservedTime"].is_null() {
-        problems.required(at("series", "lastObservedTime"), "");
+        errors.required(child_path("series", "lastObservedTime"), "");
     }
 }
 
 /// Through the younger group only the series goes on.
-pub(crate) fn change(kind: &Kind, old: &Value, new: &Value, problems: &mut FieldErrors) {
+fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErrors) {
     if kind.group.is_empty() {
         return;
     }
-    let (old, new) = (event::to_storage(kind, old.clone()), event::to_storage(kind, new.clone()));
+    let (old, new) = (CONVERSION.storage_form(kind, old), CONVERSION.storage_form(kind, new));
     if old["series"] != new["series"] {
-        series(&new, problems);
+        validate_series(&new, errors);
     }
-    for (member, path) in KEPT {
-        immutable(&old[member], &new[member], path, problems);
+    for (member, path) in IMMUTABLE_FIELDS {
+        immutable(&old[member], &new[member], path, errors);
     }
     // A time is the same whichever way it is written.
-    immutable(&old["eventTime"], &new["eventTime"], "eventTime", problems);
+    immutable(&old["eventTime"], &new["eventTime"], "eventTime", errors);
+}
+
+/// The core group accepts more names than `events.k8s.io`.
+fn validate_name(kind: &Kind, name: &str) -> Vec<String> {
+    if kind.group.is_empty() { names::path_segment(name) } else { names::subdomain(name) }
+}
+
+/// The value of the field selector `source`: the source component, or else the reporting component.
+fn source_field(event: &Value) -> String {
+    match text(&event["source"], "component") {
+        "" => text(event, "reportingComponent").into(),
+        component => component.into(),
+    }
+}
+
+fn time_cell(event: &Value, last: bool, now: Millis) -> String {
+    let stamp = |name: &str| Some(&event[name]).filter(|stamp| stamp.is_string());
+    let first = stamp("firstTimestamp").or_else(|| stamp("eventTime"));
+    let newest =
+        Some(&event["series"]["lastObservedTime"]).filter(|stamp| stamp.is_string()).or_else(|| stamp("lastTimestamp"));
+    let found = if last { newest.or(first) } else { first };
+    cells::since(found.unwrap_or(&Value::Null), now)
+}
+
+fn source_cell(event: &Value) -> String {
+    let component = cells::scalar(&event["source"]["component"])
+        .or_else(|| cells::scalar(&event["reportingComponent"]))
+        .unwrap_or_default();
+    let host = cells::scalar(&event["source"]["host"]).or_else(|| cells::scalar(&event["reportingInstance"]));
+    host.map_or_else(|| component.clone(), |host| format!("{component}, {host}"))
+}
+
+fn object_cell(event: &Value) -> String {
+    let object = &event["involvedObject"];
+    let kind = text(object, "kind").to_lowercase();
+    match cells::scalar(&object["name"]) {
+        Some(name) => format!("{kind}/{name}"),
+        None => kind,
+    }
+}
+
+fn count_cell(event: &Value) -> String {
+    let count = event["series"]["count"].as_i64().or_else(|| event["count"].as_i64()).unwrap_or(1);
+    count.max(1).to_string()
 }

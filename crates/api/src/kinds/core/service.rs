@@ -1,2 +1,139 @@
-//! The kind Service.
+//! Service: a stable address for a set of pods.
 pub(crate) mod validation;
+
+use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
+use crate::kinds::selectable_fields::SelectableField;
+use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
+use crate::quantity::{Amounts, Quantity};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::items;
+use crate::validation::names;
+use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "services",
+    default: |_, object| default(object),
+    default_status: |_| json!({"loadBalancer": {}}),
+    validate_name: |_, name| names::label_1035(name),
+    validate: |_, object, errors| validation::validate(&object["spec"], errors),
+    validate_create: |_, object, errors| validation::validate_create(&object["spec"], errors),
+    validate_update: |_, old, new, errors| validation::validate_update(&old["spec"], &new["spec"], errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, _, new, errors| validation::validate_load_balancer_status(&new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    selectable_fields: &[SelectableField::at("spec.clusterIP"), SelectableField::at("spec.type")],
+    columns: COLUMNS,
+    quota: QuotaEvaluator::Usage {
+        tracks: |name| matches!(name, "services" | "services.loadbalancers" | "services.nodeports"),
+        usage: |service, usage| quota_usage(&service["spec"], usage),
+    },
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Type", "What sort it is.", |object, _| cells::text_or(&object["spec"]["type"], "")),
+    Column::text("Cluster-IP", "The address at which it is reached from within the cluster.", |object, _| {
+        cells::text_or(&object["spec"]["clusterIP"], "<none>")
+    }),
+    Column::text("External-IP", "The address at which it is reached from outside.", |object, _| {
+        external_ip_cell(object)
+    }),
+    Column::text("Port(s)", "The ports at which it is reached.", |object, _| ports_cell(object)),
+    Column::AGE,
+    Column::text("Selector", "The labels of the pods that it is for.", |object, _| {
+        cells::pairs(&object["spec"]["selector"])
+    })
+    .wide(),
+];
+
+fn default(value: &mut Value) {
+    let spec = object_mut(value, "spec");
+    set(spec, "type", json!("ClusterIP"));
+    set(spec, "sessionAffinity", json!("None"));
+    if spec["sessionAffinity"] == "ClientIP" {
+        set(object_mut(object_mut(spec, "sessionAffinityConfig"), "clientIP"), "timeoutSeconds", json!(10_800));
+    }
+    let kind = spec["type"].as_str().unwrap_or_default().to_owned();
+    if kind != "ExternalName" {
+        set(spec, "internalTrafficPolicy", json!("Cluster"));
+        if spec["clusterIP"].as_str().is_some_and(|ip| !ip.is_empty()) {
+            let list = json!([spec["clusterIP"]]);
+            set(spec, "clusterIPs", list);
+        }
+        default_ip_families(spec);
+    }
+    let outside = spec["externalIPs"].as_array().is_some_and(|ips| !ips.is_empty());
+    if matches!(kind.as_str(), "NodePort" | "LoadBalancer") || kind == "ClusterIP" && outside {
+        set(spec, "externalTrafficPolicy", json!("Cluster"));
+    }
+    if kind == "LoadBalancer" {
+        set(spec, "allocateLoadBalancerNodePorts", json!(true));
+    }
+    for port in items_mut(spec, "ports") {
+        set(port, "protocol", json!("TCP"));
+        let unset = is_missing(port, "targetPort") || port["targetPort"] == 0 || port["targetPort"] == "";
+        if unset && port["port"].is_number() {
+            port["targetPort"] = port["port"].clone();
+        }
+    }
+}
+
+/// A headless service without a selector has both families unless it says otherwise, whatever the cluster has.
+fn default_ip_families(spec: &mut Value) {
+    let headless = spec["clusterIP"] == "None" || spec["clusterIPs"][0] == "None";
+    let of_others = headless && spec["selector"].as_object().is_none_or(serde_json::Map::is_empty);
+    set(spec, "ipFamilies", json!(["IPv4"]));
+    set(spec, "ipFamilyPolicy", json!(if of_others { "RequireDualStack" } else { "SingleStack" }));
+    if of_others && spec["ipFamilyPolicy"] != "SingleStack" {
+        let other = if spec["ipFamilies"] == json!(["IPv4"]) { "IPv6" } else { "IPv4" };
+        if let Some(families) = spec["ipFamilies"].as_array_mut().filter(|families| families.len() == 1) {
+            families.push(json!(other));
+        }
+    }
+}
+
+fn quota_usage(spec: &Value, total: &mut Amounts) {
+    total.insert("services".into(), Quantity::of(1));
+    let ports = spec["ports"].as_array().map_or(&[][..], Vec::as_slice);
+    let balanced = spec["type"] == "LoadBalancer";
+    let given = |port: &&Value| port["nodePort"].as_i64().unwrap_or(0) != 0;
+    let ports = match spec["type"].as_str() {
+        Some("NodePort") => ports.len(),
+        Some("LoadBalancer") if spec["allocateLoadBalancerNodePorts"] != false => ports.len(),
+        Some("LoadBalancer") => ports.iter().filter(given).count(),
+        _ => 0,
+    };
+    total.insert("services.nodeports".into(), Quantity::of(ports));
+    total.insert("services.loadbalancers".into(), Quantity::of(usize::from(balanced)));
+}
+
+fn external_ip_cell(service: &Value) -> String {
+    let spec = &service["spec"];
+    let external: Vec<String> = cells::list(&spec["externalIPs"]).iter().filter_map(cells::scalar).collect();
+    match spec["type"].as_str() {
+        Some("ExternalName") => cells::scalar(&spec["externalName"]).unwrap_or_default(),
+        Some("LoadBalancer") => {
+            let ingress = cells::list(&service["status"]["loadBalancer"]["ingress"]).iter();
+            let own =
+                ingress.filter_map(|point| cells::scalar(&point["ip"]).or_else(|| cells::scalar(&point["hostname"])));
+            cells::join(own.chain(external), "<pending>")
+        }
+        _ => cells::join(external.into_iter(), "<none>"),
+    }
+}
+
+fn format_port(port: &Value) -> String {
+    let number = cells::scalar(&port["port"]).unwrap_or_default();
+    let protocol = cells::scalar(&port["protocol"]).unwrap_or_else(|| "TCP".into());
+    match port["nodePort"].as_i64() {
+        Some(node) if node > 0 => format!("{number}:{node}/{protocol}"),
+        _ => format!("{number}/{protocol}"),
+    }
+}
+
+fn ports_cell(service: &Value) -> String {
+    cells::join(items(&service["spec"], "ports").iter().map(format_port), "<none>")
+}

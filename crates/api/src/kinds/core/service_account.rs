@@ -1,6 +1,17 @@
-//! What a ServiceAccount means for others: what a namespace is born with, and what a pod that runs as one is given (Kubernetes'
-//! admission plug-in ServiceAccount). Pure: whoever calls has found the account.
+//! ServiceAccount: the identity of a pod. This module also builds the token volume of pods, and the default account and
+//! CA bundle of a namespace.
+use crate::kinds::strategy::Strategy;
+use crate::table::cells;
+use crate::table::column::Column;
 use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy { resource: "serviceaccounts", columns: COLUMNS, ..Strategy::NONE };
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::count("Secrets", "How many secrets it names.", |object| cells::count(&object["secrets"])),
+    Column::AGE,
+];
 
 /// The account of pods that name none.
 pub const DEFAULT: &str = "default";

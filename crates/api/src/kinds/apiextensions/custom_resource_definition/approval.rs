@@ -1,8 +1,9 @@
-//! Whether a definition in one of Kubernetes' own groups says who approved it (KEP-1111). It judges nothing else.
+//! The approval annotation that a CustomResourceDefinition needs in a Kubernetes API group
+//! (kubernetes/enhancements#1111).
 use serde_json::Value;
 
 pub const ANNOTATION: &str = "api-approved.kubernetes.io";
-/// Groups that are Kubernetes' own, and those below them.
+/// These groups and their subdomains belong to Kubernetes.
 const PROTECTED: [&str; 2] = ["k8s.io", "kubernetes.io"];
 const SEE: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
 
@@ -32,7 +33,7 @@ pub fn protected(group: &str) -> bool {
     PROTECTED.iter().any(|own| group.strip_suffix(own).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
 }
 
-/// What the annotation of a definition says, and how that is worded.
+/// Returns the approval state of a definition and Kubernetes' message for it.
 #[must_use]
 pub fn of(definition: &Value) -> (Approval, String) {
     let said = definition["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or_default();

@@ -1,16 +1,16 @@
-//! Which of a definition's names are its own, and whether it is served: its `status`, from its `spec` and from what others of its group
-//! have been given. It asks nobody and writes nothing.
+//! Computes the status of a CustomResourceDefinition from its spec and from the names that other definitions of its
+//! group use (Kubernetes: the naming and establishing controllers).
 use crate::kinds::apiextensions::custom_resource_definition::approval;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Whether its kind is served: once it is, it stays so.
+/// Whether the definition's kind is served. An established definition stays established.
 #[must_use]
 pub fn established(definition: &Value) -> bool {
     holds(definition, "Established")
 }
 
-/// Whether it has all the names that it asks for.
+/// Whether all names in the spec have been accepted.
 #[must_use]
 pub fn accepted(definition: &Value) -> bool {
     holds(definition, "NamesAccepted") && definition["spec"]["names"] == definition["status"]["acceptedNames"]
@@ -24,7 +24,7 @@ fn conditions(definition: &Value) -> impl Iterator<Item = &Value> {
     definition["status"]["conditions"].as_array().into_iter().flatten()
 }
 
-/// Names that definitions of one group have been given.
+/// The names that the definitions of one group already use.
 #[derive(Debug, Default)]
 pub struct AcceptedNames {
     resources: BTreeSet<String>,
@@ -32,7 +32,7 @@ pub struct AcceptedNames {
 }
 
 impl AcceptedNames {
-    /// Notes the names of another definition, if it is of the group of `definition`.
+    /// Adds the accepted names of `other`, if it is another definition of the same group.
     pub fn note(&mut self, definition: &Value, other: &Value) {
         let same = definition["metadata"]["name"] == other["metadata"]["name"];
         if same || definition["spec"]["group"] != other["spec"]["group"] {
@@ -46,7 +46,7 @@ impl AcceptedNames {
     }
 }
 
-/// Brings `status` up to what `spec` asks for and `taken` leaves.
+/// Updates the accepted names, conditions and stored versions. Names in `taken` are not accepted.
 pub fn update_status(definition: &mut Value, taken: &AcceptedNames, now: &str) {
     let (names, conflict) = names(definition, taken);
     let served = established(definition);
@@ -72,13 +72,13 @@ pub fn update_status(definition: &mut Value, taken: &AcceptedNames, now: &str) {
     stored(definition);
 }
 
-/// Its objects are being deleted, and it is deleted after them.
+/// Sets the condition `Terminating`. The definition is removed after its custom objects.
 pub fn terminate(definition: &mut Value, now: &str) {
     let message = "CustomResource deletion is in progress";
     set(definition, "Terminating", true, "InstanceDeletionInProgress", message, now);
 }
 
-/// The names that it has now, and the last conflict that was met.
+/// Returns the accepted names, and the reason and message of the last conflict.
 fn names(definition: &Value, taken: &AcceptedNames) -> (Value, Option<(&'static str, String)>) {
     let (wanted, had) = (&definition["spec"]["names"], &definition["status"]["acceptedNames"]);
     let mut names = had.as_object().cloned().unwrap_or_default();
@@ -134,7 +134,7 @@ fn names(definition: &Value, taken: &AcceptedNames) -> (Value, Option<(&'static 
     (names.into(), conflict)
 }
 
-/// A condition that says what it said before keeps its time.
+/// Sets a condition. The transition time changes only if the status changes.
 fn set(definition: &mut Value, kind: &str, holds: bool, reason: &str, message: &str, now: &str) {
     let status = if holds { "True" } else { "False" };
     let known = conditions(definition).find(|known| known["type"] == kind && known["status"] == status);
@@ -152,7 +152,7 @@ fn set(definition: &mut Value, kind: &str, holds: bool, reason: &str, message: &
     }
 }
 
-/// The version in which objects are stored is one of those in which there may be some.
+/// Adds the storage version to `status.storedVersions`.
 fn stored(definition: &mut Value) {
     let versions = definition["spec"]["versions"].as_array().into_iter().flatten();
     let Some(name) = versions.clone().find(|version| version["storage"] == true).map(|version| version["name"].clone())
@@ -199,14 +199,14 @@ mod tests {
             let mut taken = AcceptedNames::default();
             taken.note(&other, &first);
             update_status(&mut other, &taken, "t2");
-            // Of several conflicts the last one is told.
+            // Only the last of several conflicts is reported.
             let told = said(&other, "NamesAccepted");
             assert!(told == reason, "{told} {reason}");
             assert_eq!(said(&other, "Established"), "False NotAccepted not all names are accepted");
             update_status(&mut other, &none, "t3");
             assert!(established(&other) && accepted(&other), "{other}");
         }
-        // A name that is asked for later and taken does not end what is served.
+        // A later name conflict does not stop an established kind from being served.
         let mut second = boats("ships", "Ship", &[]);
         update_status(&mut second, &none, "t1");
         second["spec"]["names"]["shortNames"] = json!(["bt"]);

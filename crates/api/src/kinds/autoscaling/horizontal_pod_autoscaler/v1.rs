@@ -1,74 +1,76 @@
-//! HorizontalPodAutoscaler between autoscaling/v2, in which it is stored, and v1: what the older form has no member for, it carries in
-//! annotations, as Kubernetes does. It scales nothing.
+//! Converts a HorizontalPodAutoscaler between autoscaling/v1 and the storage version v2. Fields that v1 lacks are kept
+//! in annotations, as in Kubernetes.
+use crate::kinds::strategy::Conversion;
 use serde_json::{Map, Value, json};
+
+pub(crate) const CONVERSION: Conversion =
+    Conversion { group: "autoscaling", version: "v1", to_storage: to_v2, from_storage: to_v1, field_labels: &[] };
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
 const CURRENT: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
-/// The share of its processor at which v1 scales who does not say.
-const DEFAULT_SHARE: i64 = 80;
-const SHARE: &str = "targetCPUUtilizationPercentage";
-const CURRENT_SHARE: &str = "currentCPUUtilizationPercentage";
+/// The default target of CPU utilization, in percent.
+const DEFAULT_UTILIZATION: i64 = 80;
+const TARGET_UTILIZATION: &str = "targetCPUUtilizationPercentage";
+const CURRENT_UTILIZATION: &str = "currentCPUUtilizationPercentage";
 
-/// An autoscaling/v2 object as v1 shows it.
-pub(crate) fn older(mut value: Value) -> Value {
-    let metrics = taken(&mut value, "spec", "metrics");
+fn to_v1(mut value: Value) -> Value {
+    let metrics = take(&mut value, "spec", "metrics");
     let metrics = metrics.as_array().cloned().unwrap_or_default();
-    // The first that is of the processor has a member of its own.
-    let processor = metrics.iter().find(|metric| of_processor(metric));
+    // The first CPU metric has its own field in v1.
+    let processor = metrics.iter().find(|metric| is_cpu_metric(metric));
     if let Some(share) = processor.map(|metric| &metric["resource"]["target"]["averageUtilization"])
         && share.is_number()
     {
-        put(&mut value, "spec", SHARE, share.clone());
+        put(&mut value, "spec", TARGET_UTILIZATION, share.clone());
     }
     let others: Vec<Value> = metrics
         .iter()
-        .filter(|metric| !(of_processor(metric) && metric["resource"]["target"]["averageUtilization"].is_number()))
-        .map(|metric| spoken(metric, older_source))
+        .filter(|metric| !(is_cpu_metric(metric) && metric["resource"]["target"]["averageUtilization"].is_number()))
+        .map(|metric| convert_metric(metric, source_to_v1))
         .collect();
-    note(&mut value, METRICS, &others.into());
-    let behavior = taken(&mut value, "spec", "behavior");
-    note(&mut value, BEHAVIOR, &behavior);
+    set_annotation(&mut value, METRICS, &others.into());
+    let behavior = take(&mut value, "spec", "behavior");
+    set_annotation(&mut value, BEHAVIOR, &behavior);
     if value["status"].is_object() {
-        let current = taken(&mut value, "status", "currentMetrics");
+        let current = take(&mut value, "status", "currentMetrics");
         let current = current.as_array().cloned().unwrap_or_default();
-        let shares = current.iter().filter(|metric| of_processor(metric));
+        let shares = current.iter().filter(|metric| is_cpu_metric(metric));
         if let Some(share) =
             shares.map(|metric| &metric["resource"]["current"]["averageUtilization"]).rfind(|share| share.is_number())
         {
-            put(&mut value, "status", CURRENT_SHARE, share.clone());
+            put(&mut value, "status", CURRENT_UTILIZATION, share.clone());
         }
-        let current: Vec<Value> = current.iter().map(|metric| spoken(metric, older_status)).collect();
-        note(&mut value, CURRENT, &current.into());
-        let conditions = taken(&mut value, "status", "conditions");
-        note(&mut value, CONDITIONS, &conditions);
+        let current: Vec<Value> = current.iter().map(|metric| convert_metric(metric, status_to_v1)).collect();
+        set_annotation(&mut value, CURRENT, &current.into());
+        let conditions = take(&mut value, "status", "conditions");
+        set_annotation(&mut value, CONDITIONS, &conditions);
     }
-    named(value, "autoscaling/v1")
+    with_api_version(value, "autoscaling/v1")
 }
 
-/// An autoscaling/v1 object as it is stored.
-pub(crate) fn newer(mut value: Value) -> Value {
-    let own = taken(&mut value, "spec", SHARE);
-    let noted = read(&mut value, METRICS);
+fn to_v2(mut value: Value) -> Value {
+    let own = take(&mut value, "spec", TARGET_UTILIZATION);
+    let noted = take_annotation(&mut value, METRICS);
     let mut metrics: Vec<Value> =
-        noted.as_array().into_iter().flatten().map(|metric| spoken(metric, newer_source)).collect();
+        noted.as_array().into_iter().flatten().map(|metric| convert_metric(metric, source_to_v2)).collect();
     if own.is_number() {
-        metrics.push(processor(&own));
+        metrics.push(cpu_metric(&own));
     }
     if metrics.is_empty() {
-        metrics.push(processor(&DEFAULT_SHARE.into()));
+        metrics.push(cpu_metric(&DEFAULT_UTILIZATION.into()));
     }
     put(&mut value, "spec", "metrics", metrics.into());
-    let behavior = read(&mut value, BEHAVIOR);
+    let behavior = take_annotation(&mut value, BEHAVIOR);
     if behavior.is_object() {
         put(&mut value, "spec", "behavior", behavior);
     }
-    let (current, conditions) = (read(&mut value, CURRENT), read(&mut value, CONDITIONS));
+    let (current, conditions) = (take_annotation(&mut value, CURRENT), take_annotation(&mut value, CONDITIONS));
     if value["status"].is_object() {
-        let share = taken(&mut value, "status", CURRENT_SHARE);
+        let share = take(&mut value, "status", CURRENT_UTILIZATION);
         if let Some(current) = current.as_array() {
-            let current = current.iter().map(|metric| spoken(metric, newer_status)).collect();
+            let current = current.iter().map(|metric| convert_metric(metric, status_to_v2)).collect();
             put(&mut value, "status", "currentMetrics", current);
         } else if share.is_number() {
             let current =
@@ -79,60 +81,60 @@ pub(crate) fn newer(mut value: Value) -> Value {
             put(&mut value, "status", "conditions", conditions);
         }
     }
-    named(value, "autoscaling/v2")
+    with_api_version(value, "autoscaling/v2")
 }
 
-fn named(mut value: Value, api_version: &str) -> Value {
+fn with_api_version(mut value: Value, api_version: &str) -> Value {
     if let Some(members) = value.as_object_mut() {
         members.insert("apiVersion".into(), api_version.into());
     }
     value
 }
 
-/// The metric that v2 has where nobody names one.
+/// The metrics of a v2 autoscaler that specifies none.
 pub(crate) fn default_metrics() -> Value {
-    json!([processor(&DEFAULT_SHARE.into())])
+    json!([cpu_metric(&DEFAULT_UTILIZATION.into())])
 }
 
-fn processor(share: &Value) -> Value {
+fn cpu_metric(share: &Value) -> Value {
     json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": share}}})
 }
 
-fn of_processor(metric: &Value) -> bool {
+fn is_cpu_metric(metric: &Value) -> bool {
     metric["type"] == "Resource" && metric["resource"]["name"] == "cpu"
 }
 
-/// The members of a member, if it is an object.
-fn within<'a>(value: &'a mut Value, parent: &str) -> Option<&'a mut Map<String, Value>> {
+/// Returns the fields of `value[parent]`, if it is an object.
+fn fields_mut<'a>(value: &'a mut Value, parent: &str) -> Option<&'a mut Map<String, Value>> {
     value.get_mut(parent).and_then(Value::as_object_mut)
 }
 
-fn taken(value: &mut Value, parent: &str, member: &str) -> Value {
-    within(value, parent).and_then(|members| members.remove(member)).unwrap_or_default()
+fn take(value: &mut Value, parent: &str, member: &str) -> Value {
+    fields_mut(value, parent).and_then(|members| members.remove(member)).unwrap_or_default()
 }
 
 fn put(value: &mut Value, parent: &str, member: &str, new: Value) {
-    if let Some(members) = within(value, parent) {
+    if let Some(members) = fields_mut(value, parent) {
         members.insert(member.into(), new);
     }
 }
 
-/// Writes what is not empty into an annotation.
-fn note(value: &mut Value, annotation: &str, noted: &Value) {
+/// Stores a value as JSON in an annotation, unless the value is null or an empty list.
+fn set_annotation(value: &mut Value, annotation: &str, noted: &Value) {
     let empty = noted.as_array().is_some_and(Vec::is_empty);
     if noted.is_null() || empty {
         return;
     }
-    let Some(meta) = within(value, "metadata") else { return };
+    let Some(meta) = fields_mut(value, "metadata") else { return };
     let annotations = meta.entry("annotations").or_insert_with(|| json!({}));
     if let Some(annotations) = annotations.as_object_mut() {
         annotations.insert(annotation.into(), noted.to_string().into());
     }
 }
 
-/// Takes an annotation away and gives what it carries.
-fn read(value: &mut Value, annotation: &str) -> Value {
-    let Some(meta) = within(value, "metadata") else { return Value::Null };
+/// Removes an annotation and returns its parsed JSON.
+fn take_annotation(value: &mut Value, annotation: &str) -> Value {
+    let Some(meta) = fields_mut(value, "metadata") else { return Value::Null };
     let Some(annotations) = meta.get_mut("annotations").and_then(Value::as_object_mut) else { return Value::Null };
     let found = annotations.remove(annotation);
     if annotations.is_empty() {
@@ -141,43 +143,43 @@ fn read(value: &mut Value, annotation: &str) -> Value {
     found.and_then(|text| serde_json::from_str(text.as_str().unwrap_or_default()).ok()).unwrap_or_default()
 }
 
-/// A metric whose source `say` words otherwise.
-fn spoken(metric: &Value, say: fn(&str, &Value) -> Value) -> Value {
+/// Copies a metric and converts its source to the other version.
+fn convert_metric(metric: &Value, convert: fn(&str, &Value) -> Value) -> Value {
     let mut out = Map::new();
     for (member, source) in metric.as_object().into_iter().flatten() {
-        out.insert(member.clone(), if source.is_object() { say(member, source) } else { source.clone() });
+        out.insert(member.clone(), if source.is_object() { convert(member, source) } else { source.clone() });
     }
     Value::Object(out)
 }
 
-/// An object of the members that have a value.
-fn made<const N: usize>(members: [(&str, &Value); N]) -> Value {
+/// Builds an object from the fields that are not null.
+fn without_nulls<const N: usize>(members: [(&str, &Value); N]) -> Value {
     let there = members.into_iter().filter(|(_, value)| !value.is_null());
     Value::Object(there.map(|(name, value)| (name.to_owned(), value.clone())).collect())
 }
 
-fn older_source(kind: &str, source: &Value) -> Value {
+fn source_to_v1(kind: &str, source: &Value) -> Value {
     let (target, metric) = (&source["target"], &source["metric"]);
     match kind {
-        "object" => made([
+        "object" => without_nulls([
             ("target", &source["describedObject"]),
             ("metricName", &metric["name"]),
             ("targetValue", target.get("value").unwrap_or(&json!("0"))),
             ("selector", &metric["selector"]),
             ("averageValue", &target["averageValue"]),
         ]),
-        "pods" => made([
+        "pods" => without_nulls([
             ("metricName", &metric["name"]),
             ("targetAverageValue", &target["averageValue"]),
             ("selector", &metric["selector"]),
         ]),
-        "external" => made([
+        "external" => without_nulls([
             ("metricName", &metric["name"]),
             ("metricSelector", &metric["selector"]),
             ("targetValue", &target["value"]),
             ("targetAverageValue", &target["averageValue"]),
         ]),
-        _ => made([
+        _ => without_nulls([
             ("name", &source["name"]),
             ("targetAverageUtilization", &target["averageUtilization"]),
             ("targetAverageValue", &target["averageValue"]),
@@ -186,10 +188,10 @@ fn older_source(kind: &str, source: &Value) -> Value {
     }
 }
 
-fn newer_source(kind: &str, source: &Value) -> Value {
-    let of = |name: &str, selector: &str| made([("name", &source[name]), ("selector", &source[selector])]);
+fn source_to_v2(kind: &str, source: &Value) -> Value {
+    let of = |name: &str, selector: &str| without_nulls([("name", &source[name]), ("selector", &source[selector])]);
     let target = |kind: &str, value: &str, average: &str, share: &str| {
-        made([
+        without_nulls([
             ("type", &kind.into()),
             ("value", &source[value]),
             ("averageValue", &source[average]),
@@ -218,33 +220,33 @@ fn newer_source(kind: &str, source: &Value) -> Value {
         _ => {
             let by = if source["targetAverageUtilization"].is_null() { "AverageValue" } else { "Utilization" };
             let goal = target(by, "", "targetAverageValue", "targetAverageUtilization");
-            made([("name", &source["name"]), ("container", &source["container"]), ("target", &goal)])
+            without_nulls([("name", &source["name"]), ("container", &source["container"]), ("target", &goal)])
         }
     }
 }
 
-fn older_status(kind: &str, source: &Value) -> Value {
+fn status_to_v1(kind: &str, source: &Value) -> Value {
     let (current, metric) = (&source["current"], &source["metric"]);
     match kind {
-        "object" => made([
+        "object" => without_nulls([
             ("target", &source["describedObject"]),
             ("metricName", &metric["name"]),
             ("currentValue", &current["value"]),
             ("selector", &metric["selector"]),
             ("averageValue", &current["averageValue"]),
         ]),
-        "pods" => made([
+        "pods" => without_nulls([
             ("metricName", &metric["name"]),
             ("currentAverageValue", &current["averageValue"]),
             ("selector", &metric["selector"]),
         ]),
-        "external" => made([
+        "external" => without_nulls([
             ("metricName", &metric["name"]),
             ("metricSelector", &metric["selector"]),
             ("currentValue", &current["value"]),
             ("currentAverageValue", &current["averageValue"]),
         ]),
-        _ => made([
+        _ => without_nulls([
             ("name", &source["name"]),
             ("currentAverageUtilization", &current["averageUtilization"]),
             ("currentAverageValue", &current["averageValue"]),
@@ -253,10 +255,10 @@ fn older_status(kind: &str, source: &Value) -> Value {
     }
 }
 
-fn newer_status(kind: &str, source: &Value) -> Value {
-    let of = |selector: &str| made([("name", &source["metricName"]), ("selector", &source[selector])]);
+fn status_to_v2(kind: &str, source: &Value) -> Value {
+    let of = |selector: &str| without_nulls([("name", &source["metricName"]), ("selector", &source[selector])]);
     let current = |average: &str| {
-        made([
+        without_nulls([
             ("value", &source["currentValue"]),
             ("averageValue", &source[average]),
             ("averageUtilization", &source["currentAverageUtilization"]),
@@ -268,7 +270,7 @@ fn newer_status(kind: &str, source: &Value) -> Value {
         }
         "pods" => json!({"metric": of("selector"), "current": current("currentAverageValue")}),
         "external" => json!({"metric": of("metricSelector"), "current": current("currentAverageValue")}),
-        _ => made([
+        _ => without_nulls([
             ("name", &source["name"]),
             ("container", &source["container"]),
             ("current", &current("currentAverageValue")),
@@ -278,7 +280,7 @@ fn newer_status(kind: &str, source: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::{newer, older};
+    use super::{to_v1, to_v2};
     use serde_json::json;
 
     #[test]
@@ -297,7 +299,7 @@ mod tests {
             "status": {"currentReplicas": 1, "desiredReplicas": 2,
                 "currentMetrics": [{"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": 9, "averageValue": "10m"}}}],
                 "conditions": [{"type": "AbleToScale", "status": "True"}]}});
-        let old = older(whole.clone());
+        let old = to_v1(whole.clone());
         assert_eq!(
             (&old["spec"]["targetCPUUtilizationPercentage"], &old["apiVersion"]),
             (&json!(50), &json!("autoscaling/v1"))
@@ -307,15 +309,15 @@ mod tests {
         assert_eq!(notes.len(), 4, "{notes:?}");
         let metrics = notes["autoscaling.alpha.kubernetes.io/metrics"].as_str().expect("text");
         assert!(metrics.contains(r#"{"metricName":"m","targetAverageValue":"2"}"#), "{metrics}");
-        assert_eq!(newer(old), whole);
+        assert_eq!(to_v2(old), whole);
     }
 
     #[test]
     fn who_says_nothing_scales_by_the_processor() {
         let old = json!({"apiVersion": "autoscaling/v1", "metadata": {"name": "h"}, "spec": {"maxReplicas": 3}});
-        let new = newer(old);
+        let new = to_v2(old);
         assert_eq!(new["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"], 80);
-        let old = older(new);
+        let old = to_v1(new);
         assert_eq!(old["spec"], json!({"maxReplicas": 3, "targetCPUUtilizationPercentage": 80}));
         assert!(old["metadata"].get("annotations").is_none());
     }

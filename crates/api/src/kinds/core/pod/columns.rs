@@ -1,22 +1,44 @@
-//! What a pod's row says: readiness, the one word for its state, restarts. The rules are those of kubectl's printers.
+//! The table columns of pods. Readiness, status and restarts follow Kubernetes' `printPod`.
 use crate::format::age;
 use crate::revision::Millis;
+use crate::table::cells;
+use crate::table::column::Column;
 use serde_json::Value;
 
-/// The three columns, computed together for they look at the same containers.
-pub(crate) struct Row {
-    pub(crate) ready: String,
-    pub(crate) status: String,
-    pub(crate) restarts: String,
+pub(crate) const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Ready", "How many are ready.", |pod, now| summarize(pod, now).ready),
+    Column::text("Status", "What state it is in.", |pod, now| summarize(pod, now).status),
+    Column::text("Restarts", "How often its containers were started again, and when last.", |pod, now| {
+        summarize(pod, now).restarts
+    }),
+    Column::AGE,
+    Column::text("IP", "The address of the pod.", |pod, _| cells::text_or(&pod["status"]["podIP"], "<none>")).wide(),
+    Column::text("Node", "The node where it is.", |pod, _| cells::text_or(&pod["spec"]["nodeName"], "<none>")).wide(),
+    Column::text("Nominated Node", "The node where room is being made for it.", |pod, _| {
+        cells::text_or(&pod["status"]["nominatedNodeName"], "<none>")
+    })
+    .wide(),
+    Column::text("Readiness Gates", "How many of the conditions that others set are met, of how many.", |pod, _| {
+        readiness_gates_cell(pod)
+    })
+    .wide(),
+];
+
+/// Three cells that are computed together because they read the same container statuses.
+struct PodSummary {
+    ready: String,
+    status: String,
+    restarts: String,
 }
 
-struct Count {
+struct ContainerCounts {
     ready: usize,
     restarts: i64,
     last: Option<Millis>,
 }
 
-impl Count {
+impl ContainerCounts {
     fn restarted(&mut self, status: &Value) {
         self.restarts += status["restartCount"].as_i64().unwrap_or(0);
         let finished = status["lastState"]["terminated"]["finishedAt"].as_str().and_then(Millis::parse);
@@ -24,60 +46,62 @@ impl Count {
     }
 }
 
-pub(crate) fn row(pod: &Value, now: Millis) -> Row {
+fn summarize(pod: &Value, now: Millis) -> PodSummary {
     let (spec, state) = (&pod["spec"], &pod["status"]);
     let restartable = |name: &Value| {
-        list(&spec["initContainers"]).iter().any(|init| init["name"] == *name && init["restartPolicy"] == "Always")
+        cells::list(&spec["initContainers"])
+            .iter()
+            .any(|init| init["name"] == *name && init["restartPolicy"] == "Always")
     };
-    let total = list(&spec["containers"]).len()
-        + list(&spec["initContainers"]).iter().filter(|init| init["restartPolicy"] == "Always").count();
+    let total = cells::list(&spec["containers"]).len()
+        + cells::list(&spec["initContainers"]).iter().filter(|init| init["restartPolicy"] == "Always").count();
     let mut reason = text(&state["reason"]).unwrap_or_else(|| text(&state["phase"]).unwrap_or_default());
     let gated = |condition: &Value| condition["type"] == "PodScheduled" && condition["reason"] == "SchedulingGated";
-    if list(&state["conditions"]).iter().any(gated) {
+    if cells::list(&state["conditions"]).iter().any(gated) {
         reason = "SchedulingGated".into();
     }
-    let mut count = Count { ready: 0, restarts: 0, last: None };
-    let mut beside = Count { ready: 0, restarts: 0, last: None };
+    let mut count = ContainerCounts { ready: 0, restarts: 0, last: None };
+    let mut sidecars = ContainerCounts { ready: 0, restarts: 0, last: None };
     let mut initializing = false;
-    for (at, status) in list(&state["initContainerStatuses"]).iter().enumerate() {
+    for (index, status) in cells::list(&state["initContainerStatuses"]).iter().enumerate() {
         count.restarted(status);
         let sidecar = restartable(&status["name"]);
         if sidecar {
-            beside.restarted(status);
+            sidecars.restarted(status);
         }
         let (terminated, waiting) = (&status["state"]["terminated"], &status["state"]["waiting"]);
         if terminated["exitCode"] == 0 && terminated.is_object() {
             continue;
         }
         if sidecar && status["started"] == true {
-            beside.ready += usize::from(status["ready"] == true);
+            sidecars.ready += usize::from(status["ready"] == true);
             continue;
         }
-        let total = list(&spec["initContainers"]).len();
-        reason = match (ended(terminated), text(&waiting["reason"])) {
+        let total = cells::list(&spec["initContainers"]).len();
+        reason = match (termination_reason(terminated), text(&waiting["reason"])) {
             (Some(ended), _) => format!("Init:{ended}"),
-            (None, Some(why)) if why != "PodInitializing" => format!("Init:{why}"),
-            _ => format!("Init:{at}/{total}"),
+            (None, Some(detail)) if detail != "PodInitializing" => format!("Init:{detail}"),
+            _ => format!("Init:{index}/{total}"),
         };
         initializing = true;
         break;
     }
-    count.ready = beside.ready;
-    if !initializing || holds(state, "Initialized") {
-        count = beside;
+    count.ready = sidecars.ready;
+    if !initializing || cells::is_condition_true(pod, "Initialized") {
+        count = sidecars;
         let mut running = false;
-        for status in list(&state["containerStatuses"]).iter().rev() {
+        for status in cells::list(&state["containerStatuses"]).iter().rev() {
             count.restarted(status);
             let (terminated, waiting) = (&status["state"]["terminated"], &status["state"]["waiting"]);
-            if let Some(why) = text(&waiting["reason"]).or_else(|| ended(terminated)) {
-                reason = why;
+            if let Some(detail) = text(&waiting["reason"]).or_else(|| termination_reason(terminated)) {
+                reason = detail;
             } else if status["ready"] == true && status["state"]["running"].is_object() {
                 running = true;
                 count.ready += 1;
             }
         }
         if reason == "Completed" && running {
-            reason = if holds(state, "Ready") { "Running".into() } else { "NotReady".into() };
+            reason = if cells::is_condition_true(pod, "Ready") { "Running".into() } else { "NotReady".into() };
         }
     }
     if !pod["metadata"]["deletionTimestamp"].is_null() {
@@ -92,11 +116,11 @@ pub(crate) fn row(pod: &Value, now: Millis) -> Row {
         Some(last) if count.restarts > 0 => format!("{} ({} ago)", count.restarts, age::since(last, now)),
         _ => count.restarts.to_string(),
     };
-    Row { ready: format!("{}/{total}", count.ready), status: reason, restarts }
+    PodSummary { ready: format!("{}/{total}", count.ready), status: reason, restarts }
 }
 
-/// Why a container ended, if it did.
-fn ended(terminated: &Value) -> Option<String> {
+/// Returns the reason for a container's termination, or `None` if it has not terminated.
+fn termination_reason(terminated: &Value) -> Option<String> {
     terminated.as_object()?;
     text(&terminated["reason"]).or_else(|| {
         let signal = terminated["signal"].as_i64().unwrap_or(0);
@@ -105,14 +129,19 @@ fn ended(terminated: &Value) -> Option<String> {
     })
 }
 
-fn holds(state: &Value, kind: &str) -> bool {
-    list(&state["conditions"]).iter().any(|condition| condition["type"] == kind && condition["status"] == "True")
-}
-
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
 fn text(value: &Value) -> Option<String> {
     value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+fn readiness_gates_cell(pod: &Value) -> String {
+    let gates = cells::list(&pod["spec"]["readinessGates"]);
+    if gates.is_empty() {
+        return "<none>".into();
+    }
+    let open = gates
+        .iter()
+        .filter_map(|gate| gate["conditionType"].as_str())
+        .filter(|kind| cells::is_condition_true(pod, kind))
+        .count();
+    format!("{open}/{}", gates.len())
 }

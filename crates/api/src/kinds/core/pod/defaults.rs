@@ -1,31 +1,31 @@
 //! Defaults of pods and pod templates.
-use crate::kinds::core::pod::resources::{of_pod, requested, together};
-use crate::kinds::defaults::{inside, items, missing, set};
+use crate::kinds::core::pod::resources::{aggregate_containers, is_supported_at_pod_level, requested};
+use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
 use serde_json::{Value, json};
 
 const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
 
-pub(crate) fn pod(value: &mut Value) {
-    let pod_spec = inside(value, "spec");
+pub(crate) fn default(value: &mut Value) {
+    let pod_spec = object_mut(value, "spec");
     set(pod_spec, "enableServiceLinks", json!(true));
     for list in ["containers", "initContainers"] {
-        for container in items(pod_spec, list) {
-            requests_from_limits(container);
+        for container in items_mut(pod_spec, list) {
+            default_container_requests(container);
         }
     }
-    requests_of_pod(pod_spec);
-    spec(pod_spec);
+    default_pod_requests(pod_spec);
+    default_spec(pod_spec);
 }
 
-pub(crate) fn template(value: &mut Value) {
-    let meta = inside(value, "metadata");
+pub(crate) fn default_template(value: &mut Value) {
+    let meta = object_mut(value, "metadata");
     if let Some(meta) = meta.as_object_mut() {
         meta.remove("creationTimestamp");
     }
-    spec(inside(value, "spec"));
+    default_spec(object_mut(value, "spec"));
 }
 
-fn spec(spec: &mut Value) {
+fn default_spec(spec: &mut Value) {
     set(spec, "dnsPolicy", json!("ClusterFirst"));
     set(spec, "restartPolicy", json!("Always"));
     set(spec, "securityContext", json!({}));
@@ -41,47 +41,48 @@ fn spec(spec: &mut Value) {
     }
     let host_network = spec["hostNetwork"] == true;
     for list in CONTAINERS {
-        for container in items(spec, list) {
-            container_defaults(container, host_network);
+        for container in items_mut(spec, list) {
+            default_container(container, host_network);
         }
     }
-    for volume in items(spec, "volumes") {
-        volume_defaults(volume);
+    for volume in items_mut(spec, "volumes") {
+        default_volume(volume);
     }
 }
 
-fn container_defaults(container: &mut Value, host_network: bool) {
+fn default_container(container: &mut Value, host_network: bool) {
     set(container, "terminationMessagePath", json!("/dev/termination-log"));
     set(container, "terminationMessagePolicy", json!("File"));
     set(container, "resources", json!({}));
     let image = container["image"].as_str().unwrap_or_default().to_owned();
     if !image.is_empty() {
-        set(container, "imagePullPolicy", json!(if moves(&image) { "Always" } else { "IfNotPresent" }));
+        set(container, "imagePullPolicy", json!(if is_latest(&image) { "Always" } else { "IfNotPresent" }));
     }
-    for port in items(container, "ports") {
+    for port in items_mut(container, "ports") {
         set(port, "protocol", json!("TCP"));
-        if host_network && (missing(port, "hostPort") || port["hostPort"] == 0) && port["containerPort"].is_number() {
+        if host_network && (is_missing(port, "hostPort") || port["hostPort"] == 0) && port["containerPort"].is_number()
+        {
             port["hostPort"] = port["containerPort"].clone();
         }
     }
-    for variable in items(container, "env") {
+    for variable in items_mut(container, "env") {
         if let Some(field) = variable.pointer_mut("/valueFrom/fieldRef") {
             set(field, "apiVersion", json!("v1"));
         }
     }
     for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
         if let Some(probe) = container.get_mut(probe).filter(|probe| probe.is_object()) {
-            probe_defaults(probe);
+            default_probe(probe);
         }
     }
     for hook in ["postStart", "preStop"] {
         if let Some(get) = container.pointer_mut(&format!("/lifecycle/{hook}/httpGet")) {
-            http_get(get);
+            default_http_get(get);
         }
     }
 }
 
-fn probe_defaults(probe: &mut Value) {
+fn default_probe(probe: &mut Value) {
     for (member, default) in
         [("timeoutSeconds", 1), ("periodSeconds", 10), ("successThreshold", 1), ("failureThreshold", 3)]
     {
@@ -91,20 +92,20 @@ fn probe_defaults(probe: &mut Value) {
         set(probe, member, json!(default));
     }
     if let Some(get) = probe.get_mut("httpGet").filter(|get| get.is_object()) {
-        http_get(get);
+        default_http_get(get);
     }
     if let Some(grpc) = probe.get_mut("grpc").filter(|grpc| grpc.is_object()) {
         set(grpc, "service", json!(""));
     }
 }
 
-fn http_get(get: &mut Value) {
+fn default_http_get(get: &mut Value) {
     set(get, "path", json!("/"));
     set(get, "scheme", json!("HTTP"));
 }
 
 /// Whether an image name may mean another image tomorrow: no tag and no digest, or `latest`.
-fn moves(image: &str) -> bool {
+fn is_latest(image: &str) -> bool {
     if image.contains('@') {
         return false;
     }
@@ -112,33 +113,33 @@ fn moves(image: &str) -> bool {
     name.split_once(':').is_none_or(|(_, tag)| tag == "latest")
 }
 
-fn requests_from_limits(container: &mut Value) {
+fn default_container_requests(container: &mut Value) {
     let Some(limits) = container["resources"]["limits"].as_object().cloned() else { return };
-    let requests = inside(inside(container, "resources"), "requests");
+    let requests = object_mut(object_mut(container, "resources"), "requests");
     for (name, amount) in limits {
         set(requests, &name, amount);
     }
 }
 
 /// What a pod asks for that is limited as a whole: as much as its containers do, or else as much as the limit (KEP-2837).
-fn requests_of_pod(spec: &mut Value) {
+fn default_pod_requests(spec: &mut Value) {
     let limits = spec["resources"]["limits"].as_object().cloned().unwrap_or_default();
     if limits.is_empty() {
         return;
     }
-    let asked = together(spec, requested);
-    let requests = inside(inside(spec, "resources"), "requests");
+    let asked = aggregate_containers(spec, requested);
+    let requests = object_mut(object_mut(spec, "resources"), "requests");
     for name in ["cpu", "memory"] {
         if let Some(amount) = asked.get(name) {
             set(requests, name, amount.canonical().into());
         }
     }
-    for (name, limit) in limits.into_iter().filter(|(name, _)| of_pod(name)) {
+    for (name, limit) in limits.into_iter().filter(|(name, _)| is_supported_at_pod_level(name)) {
         set(requests, &name, limit);
     }
 }
 
-fn volume_defaults(volume: &mut Value) {
+fn default_volume(volume: &mut Value) {
     let sources = volume.as_object().map_or(0, |members| members.keys().filter(|name| *name != "name").count());
     if sources == 0 && volume.is_object() {
         volume["emptyDir"] = json!({});
@@ -146,13 +147,13 @@ fn volume_defaults(volume: &mut Value) {
     for source in ["secret", "configMap", "downwardAPI", "projected"] {
         if let Some(source) = volume.get_mut(source).filter(|source| source.is_object()) {
             set(source, "defaultMode", json!(420));
-            file_defaults(source);
-            for part in items(source, "sources") {
+            default_file_items(source);
+            for part in items_mut(source, "sources") {
                 if let Some(token) = part.get_mut("serviceAccountToken") {
                     set(token, "expirationSeconds", json!(3_600));
                 }
                 if let Some(downward) = part.get_mut("downwardAPI") {
-                    file_defaults(downward);
+                    default_file_items(downward);
                 }
             }
         }
@@ -162,8 +163,8 @@ fn volume_defaults(volume: &mut Value) {
     }
 }
 
-fn file_defaults(source: &mut Value) {
-    for file in items(source, "items") {
+fn default_file_items(source: &mut Value) {
+    for file in items_mut(source, "items") {
         if let Some(field) = file.get_mut("fieldRef") {
             set(field, "apiVersion", json!("v1"));
         }

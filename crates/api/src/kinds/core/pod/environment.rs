@@ -1,6 +1,6 @@
 //! Variables of containers, and what of a pod they and its files may hold. It looks nothing up.
-use crate::validation::checks::{all, at, demanded, items, one_of, text};
-use crate::validation::invalid::FieldErrors;
+use crate::validation::checks::{child_path, invalid_each, items, one_of, require_text, text};
+use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ const FIELDS: [&str; 9] = [
 const FILE_FIELDS: [&str; 5] =
     ["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
 /// All that can be asked for; what is asked for elsewhere is told otherwise.
-const LABELS: [&str; 14] = [
+const FIELD_LABELS: [&str; 14] = [
     "metadata.annotations",
     "metadata.labels",
     "metadata.name",
@@ -37,7 +37,7 @@ const LABELS: [&str; 14] = [
     "status.podIPs",
 ];
 /// Amounts of a container that its environment and files may hold; of huge pages, each size.
-const AMOUNTS: [&str; 6] = [
+const RESOURCE_FIELDS: [&str; 6] = [
     "limits.cpu",
     "limits.ephemeral-storage",
     "limits.memory",
@@ -47,72 +47,72 @@ const AMOUNTS: [&str; 6] = [
 ];
 
 /// The variables of a container at `path`.
-pub(crate) fn all_of(container: &Value, path: &str, problems: &mut FieldErrors) {
-    for (place, variable) in items(container, "env").iter().enumerate() {
-        one(variable, &format!("{path}.env[{place}]"), problems);
+pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) {
+    for (index, variable) in items(container, "env").iter().enumerate() {
+        validate_variable(variable, &format!("{path}.env[{index}]"), errors);
     }
-    for (place, source) in items(container, "envFrom").iter().enumerate() {
-        many(source, &format!("{path}.envFrom[{place}]"), problems);
+    for (index, source) in items(container, "envFrom").iter().enumerate() {
+        validate_env_from(source, &format!("{path}.envFrom[{index}]"), errors);
     }
 }
 
-fn one(variable: &Value, path: &str, problems: &mut FieldErrors) {
-    let own = demanded(variable, "name", path, problems);
+fn validate_variable(variable: &Value, path: &str, errors: &mut FieldErrors) {
+    let own = require_text(variable, "name", path, errors);
     if !own.is_empty() {
-        all(&at(path, "name"), own, names::variable(own), problems);
+        invalid_each(&child_path(path, "name"), own, names::variable(own), errors);
     }
     let from = &variable["valueFrom"];
     if from.is_null() {
         return;
     }
-    let path = at(path, "valueFrom");
+    let path = child_path(path, "valueFrom");
     if from["fieldRef"].is_object() {
-        field(&from["fieldRef"], &at(&path, "fieldRef"), &FIELDS, problems);
+        validate_field_ref(&from["fieldRef"], &child_path(&path, "fieldRef"), &FIELDS, errors);
     }
     if from["resourceFieldRef"].is_object() {
-        amount(&from["resourceFieldRef"], &at(&path, "resourceFieldRef"), problems);
+        validate_resource_field_ref(&from["resourceFieldRef"], &child_path(&path, "resourceFieldRef"), errors);
     }
     for source in ["configMapKeyRef", "secretKeyRef"].into_iter().filter(|source| from[*source].is_object()) {
-        let path = at(&path, source);
-        demanded(&from[source], "name", &path, problems);
-        let key = demanded(&from[source], "key", &path, problems);
+        let path = child_path(&path, source);
+        require_text(&from[source], "name", &path, errors);
+        let key = require_text(&from[source], "key", &path, errors);
         if !key.is_empty() {
-            all(&at(&path, "key"), key, names::config_key(key), problems);
+            invalid_each(&child_path(&path, "key"), key, names::config_key(key), errors);
         }
     }
     let sources = from.as_object().map_or(0, serde_json::Map::len);
     if sources == 0 {
-        let why = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`";
-        problems.invalid_text(path, "", why);
+        let detail = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`";
+        errors.invalid_text(path, "", detail);
     } else if !text(variable, "value").is_empty() {
-        problems.invalid_text(path, "", "may not be specified when `value` is not empty");
+        errors.invalid_text(path, "", "may not be specified when `value` is not empty");
     } else if sources > 1 {
-        problems.invalid_text(path, "", "may not have more than one field specified at a time");
+        errors.invalid_text(path, "", "may not have more than one field specified at a time");
     }
 }
 
-fn many(source: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_env_from(source: &Value, path: &str, errors: &mut FieldErrors) {
     let prefix = text(source, "prefix");
     if !prefix.is_empty() {
-        all(&at(path, "prefix"), prefix, names::variable(prefix), problems);
+        invalid_each(&child_path(path, "prefix"), prefix, names::variable(prefix), errors);
     }
     let found: Vec<&str> =
         ["configMapRef", "secretRef"].into_iter().filter(|member| source[*member].is_object()).collect();
     match found[..] {
-        [] => problems.invalid_text(path, "", "must specify one of: `configMapRef` or `secretRef`"),
-        [one] => drop(demanded(&source[one], "name", &at(path, one), problems)),
-        _ => problems.invalid_text(path, "", "may not have more than one field specified at a time"),
+        [] => errors.invalid_text(path, "", "must specify one of: `configMapRef` or `secretRef`"),
+        [one] => drop(require_text(&source[one], "name", &child_path(path, one), errors)),
+        _ => errors.invalid_text(path, "", "may not have more than one field specified at a time"),
     }
 }
 
 /// A field of the pod that a file holds.
-pub(crate) fn file_field(reference: &Value, path: &str, problems: &mut FieldErrors) {
-    field(reference, path, &FILE_FIELDS, problems);
+pub(crate) fn validate_volume_field_ref(reference: &Value, path: &str, errors: &mut FieldErrors) {
+    validate_field_ref(reference, path, &FILE_FIELDS, errors);
 }
 
-fn field(reference: &Value, path: &str, known: &[&str], problems: &mut FieldErrors) {
-    demanded(reference, "apiVersion", path, problems);
-    let own = demanded(reference, "fieldPath", path, problems);
+fn validate_field_ref(reference: &Value, path: &str, known: &[&str], errors: &mut FieldErrors) {
+    require_text(reference, "apiVersion", path, errors);
+    let own = require_text(reference, "fieldPath", path, errors);
     if own.is_empty() {
         return;
     }
@@ -120,27 +120,29 @@ fn field(reference: &Value, path: &str, known: &[&str], problems: &mut FieldErro
     let of_map = own.strip_suffix("']").and_then(|path| path.split_once("['"));
     let label = match (version, of_map) {
         ("v1", Some(("metadata.annotations" | "metadata.labels", key))) => {
-            all(path, key, names::qualified(&key.to_lowercase()), problems);
+            invalid_each(path, key, names::qualified(&key.to_lowercase()), errors);
             return;
         }
         ("v1", Some(_)) => Err(format!("field label does not support subscript: {own}")),
         ("v1", None) if own == "spec.host" => Ok("spec.nodeName"),
-        ("v1", None) if LABELS.contains(&own) => Ok(own),
+        ("v1", None) if FIELD_LABELS.contains(&own) => Ok(own),
         ("v1", None) => Err(format!("field label not supported: {own}")),
         _ => Err(format!("unsupported pod version: {version}")),
     };
     match label {
-        Err(why) => problems.invalid_text(at(path, "fieldPath"), own, &format!("error converting fieldPath: {why}")),
-        Ok(label) if !known.contains(&own) => one_of(&at(path, "fieldPath"), label, known, problems),
+        Err(detail) => {
+            errors.invalid_text(child_path(path, "fieldPath"), own, &format!("error converting fieldPath: {detail}"))
+        }
+        Ok(label) if !known.contains(&own) => one_of(&child_path(path, "fieldPath"), label, known, errors),
         Ok(_) => {}
     }
 }
 
 /// An amount of a container that a variable or a file holds.
-pub(crate) fn amount(reference: &Value, path: &str, problems: &mut FieldErrors) {
-    let own = demanded(reference, "resource", path, problems);
+pub(crate) fn validate_resource_field_ref(reference: &Value, path: &str, errors: &mut FieldErrors) {
+    let own = require_text(reference, "resource", path, errors);
     let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|kind| own.starts_with(kind));
     if !own.is_empty() && !huge {
-        one_of(&at(path, "resource"), own, &AMOUNTS, problems);
+        one_of(&child_path(path, "resource"), own, &RESOURCE_FIELDS, errors);
     }
 }

@@ -1,6 +1,6 @@
 //! What a pod that names its operating system may not ask for, because the other one has it. It never asks which nodes there are.
-use crate::validation::checks::{at, items, text};
-use crate::validation::invalid::FieldErrors;
+use crate::validation::checks::{child_path, items, text};
+use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
 /// Of a pod's spec, what is a Linux kernel's.
@@ -33,16 +33,16 @@ const LINUX_CONTAINER: [&str; 10] = [
 ];
 const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
-pub(crate) fn pod(spec: &Value, path: &str, problems: &mut FieldErrors) {
-    let why = match text(&spec["os"], "name") {
+pub(crate) fn validate(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let detail = match text(&spec["os"], "name") {
         "windows" => "cannot be set for a windows pod",
         "linux" => "windows options cannot be set for a linux pod",
         _ => return,
     };
-    let windows = why.starts_with("cannot");
+    let windows = detail.starts_with("cannot");
     let mut refuse = |value: &Value, path: &str, members: &[&str]| {
         for member in members.iter().filter(|member| is_set(&value[**member])) {
-            problems.forbidden(at(path, member), why);
+            errors.forbidden(child_path(path, member), detail);
         }
     };
     if windows {
@@ -53,12 +53,12 @@ pub(crate) fn pod(spec: &Value, path: &str, problems: &mut FieldErrors) {
     }
     let context = |value: &Value, path: &str, linux: &[&str], refuse: &mut dyn FnMut(&Value, &str, &[&str])| {
         let members = if windows { linux } else { &["windowsOptions"] };
-        refuse(&value["securityContext"], &at(path, "securityContext"), members);
+        refuse(&value["securityContext"], &child_path(path, "securityContext"), members);
     };
     context(spec, path, &LINUX_CONTEXT, &mut refuse);
     for list in CONTAINERS {
-        for (place, container) in items(spec, list).iter().enumerate() {
-            context(container, &format!("{path}.{list}[{place}]"), &LINUX_CONTAINER, &mut refuse);
+        for (index, container) in items(spec, list).iter().enumerate() {
+            context(container, &format!("{path}.{list}[{index}]"), &LINUX_CONTAINER, &mut refuse);
         }
     }
 }
@@ -74,10 +74,10 @@ mod tests {
 
     #[test]
     fn each_system_has_its_own() {
-        let told = |spec: Value| {
-            let mut problems = FieldErrors::default();
-            pod(&spec, "spec", &mut problems);
-            problems.causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect::<Vec<_>>()
+        let messages = |spec: Value| {
+            let mut errors = FieldErrors::default();
+            validate(&spec, "spec", &mut errors);
+            errors.causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect::<Vec<_>>()
         };
         let spec = |os: &str| {
             json!({"os": {"name": os}, "hostPID": true, "hostIPC": false, "hostUsers": false,
@@ -92,11 +92,11 @@ mod tests {
             "spec.initContainers[0].securityContext.privileged",
             "spec.containers[1].securityContext.procMount",
         ];
-        let why = "Forbidden: cannot be set for a windows pod";
-        assert_eq!(told(spec("windows")), windows.map(|field| format!("{field}: {why}")));
+        let detail = "Forbidden: cannot be set for a windows pod";
+        assert_eq!(messages(spec("windows")), windows.map(|field| format!("{field}: {detail}")));
         let linux = ["spec.securityContext.windowsOptions", "spec.containers[1].securityContext.windowsOptions"];
-        let why = "Forbidden: windows options cannot be set for a linux pod";
-        assert_eq!(told(spec("linux")), linux.map(|field| format!("{field}: {why}")));
-        assert_eq!(told(spec("")), [""; 0]);
+        let detail = "Forbidden: windows options cannot be set for a linux pod";
+        assert_eq!(messages(spec("linux")), linux.map(|field| format!("{field}: {detail}")));
+        assert_eq!(messages(spec("")), [""; 0]);
     }
 }

@@ -1,6 +1,8 @@
 //! Probes and hooks of containers. It asks no container anything.
-use crate::validation::checks::{all, at, demanded, items, known, not_negative, number, port_number, text};
-use crate::validation::invalid::FieldErrors;
+use crate::validation::checks::{
+    child_path, invalid_each, items, not_negative, number, optional_one_of, require_text, text, validate_port_number,
+};
+use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 
@@ -9,84 +11,84 @@ const HANDLERS: [&str; 4] = ["exec", "httpGet", "tcpSocket", "grpc"];
 pub(crate) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
 
 /// The hooks and probes of a container that has them.
-pub(crate) fn all_of(container: &Value, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) {
     for hook in ["postStart", "preStop"] {
         let (own, path) = (&container["lifecycle"][hook], format!("{path}.lifecycle.{hook}"));
         if own.is_object() {
-            handler(own, &path, problems);
+            validate_handler(own, &path, errors);
         }
     }
     for kind in PROBES {
-        let (probe, path) = (&container[kind], at(path, kind));
+        let (probe, path) = (&container[kind], child_path(path, kind));
         if probe.is_object() {
-            self::probe(kind, probe, &path, problems);
+            validate_probe(kind, probe, &path, errors);
         }
     }
 }
 
-fn probe(kind: &str, probe: &Value, path: &str, problems: &mut FieldErrors) {
-    handler(probe, path, problems);
+fn validate_probe(kind: &str, probe: &Value, path: &str, errors: &mut FieldErrors) {
+    validate_handler(probe, path, errors);
     let counts = ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"];
-    not_negative(probe, path, &counts, problems);
+    not_negative(probe, path, &counts, errors);
     let grace = &probe["terminationGracePeriodSeconds"];
     if grace.as_i64().is_some_and(|seconds| seconds <= 0) {
-        problems.invalid(at(path, "terminationGracePeriodSeconds"), grace, "must be greater than 0");
+        errors.invalid(child_path(path, "terminationGracePeriodSeconds"), grace, "must be greater than 0");
     }
     if kind == "readinessProbe" {
         if grace.is_number() {
-            let why = "must not be set for readinessProbes";
-            problems.invalid(at(path, "terminationGracePeriodSeconds"), grace, why);
+            let detail = "must not be set for readinessProbes";
+            errors.invalid(child_path(path, "terminationGracePeriodSeconds"), grace, detail);
         }
     } else if number(probe, "successThreshold") != 1 {
-        problems.invalid(at(path, "successThreshold"), &probe["successThreshold"], "must be 1");
+        errors.invalid(child_path(path, "successThreshold"), &probe["successThreshold"], "must be 1");
     }
 }
 
-fn handler(owner: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
     let mut found = HANDLERS.into_iter().chain(["sleep"]).filter(|handler| owner[*handler].is_object());
     let Some(first) = found.next() else {
-        problems.required(path, "must specify a handler type");
+        errors.required(path, "must specify a handler type");
         return;
     };
     for other in found {
-        problems.forbidden(at(path, other), "may not specify more than 1 handler type");
+        errors.forbidden(child_path(path, other), "may not specify more than 1 handler type");
     }
-    let (handler, path) = (&owner[first], at(path, first));
+    let (handler, path) = (&owner[first], child_path(path, first));
     match first {
         "exec" => {
             if items(handler, "command").is_empty() {
-                problems.required(at(&path, "command"), "");
+                errors.required(child_path(&path, "command"), "");
             }
         }
         "httpGet" => {
-            demanded(handler, "path", &path, problems);
-            port(&handler["port"], &at(&path, "port"), problems);
-            known(handler, "scheme", &path, &["HTTP", "HTTPS"], problems);
-            for (place, header) in items(handler, "httpHeaders").iter().enumerate() {
+            require_text(handler, "path", &path, errors);
+            validate_port(&handler["port"], &child_path(&path, "port"), errors);
+            optional_one_of(handler, "scheme", &path, &["HTTP", "HTTPS"], errors);
+            for (index, header) in items(handler, "httpHeaders").iter().enumerate() {
                 let own = text(header, "name");
                 if own.is_empty() || !own.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
-                    let why = "a valid HTTP header must consist of alphanumeric characters or '-' (e.g. 'X-Header-Name', \
+                    let detail = "a valid HTTP header must consist of alphanumeric characters or '-' (e.g. 'X-Header-Name', \
                                regex used for validation is '[-A-Za-z0-9]+')";
-                    problems.invalid_text(format!("{path}.httpHeaders[{place}].name"), own, why);
+                    errors.invalid_text(format!("{path}.httpHeaders[{index}].name"), own, detail);
                 }
             }
         }
-        "tcpSocket" => port(&handler["port"], &at(&path, "port"), problems),
-        "grpc" => port_number(&handler["port"], at(&path, "port"), problems),
+        "tcpSocket" => validate_port(&handler["port"], &child_path(&path, "port"), errors),
+        "grpc" => validate_port_number(&handler["port"], child_path(&path, "port"), errors),
         _ => {
             let seconds = number(handler, "seconds");
             if seconds < 0 {
-                let why = "must be non-negative and less than terminationGracePeriodSeconds";
-                problems.invalid(path, &seconds.into(), why);
+                let detail = "must be non-negative and less than terminationGracePeriodSeconds";
+                errors.invalid(path, &seconds.into(), detail);
             }
         }
     }
 }
 
 /// A port by number or by name.
-fn port(port: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_port(port: &Value, path: &str, errors: &mut FieldErrors) {
     match port.as_str() {
-        Some(own) => all(path, own, names::port(own), problems),
-        None => port_number(port, path, problems),
+        Some(own) => invalid_each(path, own, names::port(own), errors),
+        None => validate_port_number(port, path, errors),
     }
 }

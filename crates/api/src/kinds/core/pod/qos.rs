@@ -1,18 +1,18 @@
-//! What a pod is as a whole, by what its containers say. It decides nothing.
+//! The quality of service class of a pod.
 
 use crate::kinds::core::pod::resources;
 use crate::quantity::Quantity;
 use serde_json::{Value, json};
 
-/// The quality of service class: with every limit equal to its request a pod is guaranteed, with none of either best effort.
-/// (Kubernetes, Pod Quality of Service Classes; amounts of the pod itself go before those of containers, KEP-2837.)
+/// A pod is Guaranteed if every CPU and memory limit is set and equals its request, and BestEffort if it has neither
+/// requests nor limits. Pod-level resources take precedence over those of containers (KEP-2837).
 #[must_use]
 pub fn qos_class(spec: &Value) -> &'static str {
     let whole = &spec["resources"];
     let (mut any, mut all) = (false, true);
     let containers = ["containers", "initContainers"].iter().flat_map(|member| spec[member].as_array()).flatten();
     let containers = containers.map(|container| &container["resources"]);
-    let each: Vec<&Value> = if resources::says(spec) { vec![whole] } else { containers.collect() };
+    let each: Vec<&Value> = if resources::has_pod_level(spec) { vec![whole] } else { containers.collect() };
     for resources in each {
         for resource in ["cpu", "memory"] {
             let (request, limit) = (amount(&resources["requests"][resource]), amount(&resources["limits"][resource]));
@@ -27,36 +27,20 @@ pub fn qos_class(spec: &Value) -> &'static str {
     }
 }
 
-/// The status of a pod that nobody has looked at yet.
+/// The status of a new pod.
 #[must_use]
 pub fn initial_status(spec: &Value) -> Value {
     json!({"phase": "Pending", "qosClass": qos_class(spec)})
 }
 
-/// Where the objects of a storage resource hold the template that pods are made of; `None` if they hold none.
-#[must_use]
-pub fn template(resource: &str) -> Option<&'static str> {
-    match resource {
-        "replicationcontrollers"
-        | "replicasets.apps"
-        | "deployments.apps"
-        | "statefulsets.apps"
-        | "daemonsets.apps"
-        | "jobs.batch" => Some("spec.template"),
-        "cronjobs.batch" => Some("spec.jobTemplate.spec.template"),
-        "podtemplates" => Some("template"),
-        _ => None,
-    }
-}
-
-/// Notes in a condition of the pod which generation of the pod it is about (KEP-5067).
+/// Sets `observedGeneration` of a condition to the pod's generation (KEP-5067).
 pub fn observe_generation(pod: &Value, condition: &mut Value) {
     if let Some(generation) = pod["metadata"]["generation"].as_u64() {
         condition["observedGeneration"] = generation.into();
     }
 }
 
-/// An amount that is more than nothing.
+/// Parses a quantity. Zero counts as absent.
 fn amount(value: &Value) -> Option<Quantity> {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     Quantity::parse(&text).ok().filter(|amount| !amount.is_zero())

@@ -1,12 +1,9 @@
-//! What a pod asks for and is limited to: by its containers together (KEP-753 for restartable init containers), or as it says of itself
-//! (KEP-2837). A pod's overhead is not in it.
-use crate::quantity::Quantity;
+//! The resource requests and limits of a pod: aggregated over its containers (KEP-753 for sidecars), or set at pod
+//! level (KEP-2837).
+use crate::quantity::{Amounts, Quantity};
 use serde_json::Value;
-use std::collections::BTreeMap;
 
-/// A ResourceList.
-pub type Amounts = BTreeMap<String, Quantity>;
-
+/// Parses a ResourceList. Invalid quantities are left out.
 #[must_use]
 pub fn amounts(list: &Value) -> Amounts {
     let amount = |value: &Value| match value {
@@ -18,7 +15,7 @@ pub fn amounts(list: &Value) -> Amounts {
     members.filter_map(|(name, value)| Some((name.clone(), amount(value)?))).collect()
 }
 
-/// What a container asks for. What is limited and not requested is requested as much as it is limited.
+/// Returns a container's requests. A missing request defaults to the limit.
 #[must_use]
 pub fn requested(container: &Value) -> Amounts {
     let mut own = limited(container);
@@ -31,55 +28,54 @@ pub fn limited(container: &Value) -> Amounts {
     amounts(&container["resources"]["limits"])
 }
 
-/// What the pod of this `spec` asks for.
+/// Returns a pod's requests, without its overhead.
 #[must_use]
 pub fn requests(spec: &Value) -> Amounts {
-    whole(spec, "requests", together(spec, requested))
+    with_pod_level(spec, "requests", aggregate_containers(spec, requested))
 }
 
-/// What the pod of this `spec` is limited to.
+/// Returns a pod's limits, without its overhead.
 #[must_use]
 pub fn limits(spec: &Value) -> Amounts {
-    whole(spec, "limits", together(spec, limited))
+    with_pod_level(spec, "limits", aggregate_containers(spec, limited))
 }
 
-/// Whether a pod says anything of its own resources.
+/// Whether the pod has pod-level requests or limits.
 #[must_use]
-pub fn says(spec: &Value) -> bool {
+pub fn has_pod_level(spec: &Value) -> bool {
     ["requests", "limits"].iter().any(|part| spec["resources"][part].as_object().is_some_and(|list| !list.is_empty()))
 }
 
-/// Whether a pod may ask for a resource as a whole.
 #[must_use]
-pub fn of_pod(name: &str) -> bool {
+pub fn is_supported_at_pod_level(name: &str) -> bool {
     matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
 }
 
-/// What the pod says of itself goes before what its containers say.
-fn whole(spec: &Value, part: &str, mut total: Amounts) -> Amounts {
-    total.extend(amounts(&spec["resources"][part]).into_iter().filter(|(name, _)| of_pod(name)));
+/// Pod-level amounts replace the total of the containers.
+fn with_pod_level(spec: &Value, part: &str, mut total: Amounts) -> Amounts {
+    total.extend(amounts(&spec["resources"][part]).into_iter().filter(|(name, _)| is_supported_at_pod_level(name)));
     total
 }
 
-/// Of all containers: those that run together with the restartable init containers, or the largest init step if that is more.
+/// Returns the sum over containers and sidecars, or the peak during initialization if that is larger.
 #[must_use]
-pub fn together(spec: &Value, side: fn(&Value) -> Amounts) -> Amounts {
-    let (mut total, mut beside, mut peak) = (Amounts::new(), Amounts::new(), Amounts::new());
+pub fn aggregate_containers(spec: &Value, side: fn(&Value) -> Amounts) -> Amounts {
+    let (mut total, mut sidecars, mut peak) = (Amounts::new(), Amounts::new(), Amounts::new());
     for container in spec["containers"].as_array().into_iter().flatten() {
         add(&mut total, &side(container));
     }
     for container in spec["initContainers"].as_array().into_iter().flatten() {
         let mut own = side(container);
         if container["restartPolicy"] == "Always" {
-            add(&mut beside, &own);
+            add(&mut sidecars, &own);
             add(&mut total, &own);
-            raise(&mut peak, &beside);
+            raise_to(&mut peak, &sidecars);
         } else {
-            add(&mut own, &beside);
-            raise(&mut peak, &own);
+            add(&mut own, &sidecars);
+            raise_to(&mut peak, &own);
         }
     }
-    raise(&mut total, &peak);
+    raise_to(&mut total, &peak);
     total
 }
 
@@ -90,13 +86,25 @@ pub fn add(sum: &mut Amounts, more: &Amounts) {
     }
 }
 
-fn raise(total: &mut Amounts, least: &Amounts) {
-    for (name, amount) in least {
+fn raise_to(total: &mut Amounts, min: &Amounts) {
+    for (name, amount) in min {
         let place = total.entry(name.clone()).or_insert(*amount);
         if amount.exceeds(place) {
             *place = *amount;
         }
     }
+}
+
+/// Effective requests in thousandths by resource name, with the pod's overhead, and `pods` = 1.
+pub(crate) fn scheduling_requests(pod: &Value) -> Vec<(Box<str>, i64)> {
+    let spec = &pod["spec"];
+    let mut total = requests(spec);
+    add(&mut total, &amounts(&spec["overhead"]));
+    let mut total: Vec<(Box<str>, i64)> =
+        total.into_iter().map(|(name, amount)| (name.into(), amount.thousandths())).collect();
+    let index = total.partition_point(|(name, _)| **name < *"pods");
+    total.insert(index, ("pods".into(), 1_000));
+    total
 }
 
 #[cfg(test)]
@@ -109,9 +117,9 @@ mod tests {
         let container = json!({"resources": {"requests": {"cpu": "1", "memory": "1Gi", "example.com/gpu": "1"}}});
         let mut spec = json!({"containers": [container, container]});
         let cpu = |spec: &Value| requests(spec)["cpu"].canonical();
-        assert_eq!((cpu(&spec).as_str(), says(&spec)), ("2", false));
+        assert_eq!((cpu(&spec).as_str(), has_pod_level(&spec)), ("2", false));
         spec["resources"] = json!({"requests": {"cpu": "3"}, "limits": {"cpu": "4", "example.com/gpu": "9"}});
-        assert_eq!((cpu(&spec).as_str(), says(&spec)), ("3", true));
+        assert_eq!((cpu(&spec).as_str(), has_pod_level(&spec)), ("3", true));
         assert_eq!((requests(&spec)["memory"].canonical().as_str(), limits(&spec).len()), ("2Gi", 1));
     }
 }

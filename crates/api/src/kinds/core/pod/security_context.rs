@@ -1,6 +1,7 @@
 //! Security contexts of pods and containers, and kernel settings. Whether they are allowed is for admission to say.
-use crate::validation::checks::{at, items, known, text};
-use crate::validation::invalid::FieldErrors;
+use crate::kinds::core::pod::volumes;
+use crate::validation::checks::{child_path, items, optional_one_of, text};
+use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -8,81 +9,81 @@ const ID_RANGE: &str = "must be between 0 and 2147483647, inclusive";
 const SYSCTL_BYTES_MAX: usize = 253;
 
 /// The context of a pod whose spec is `spec`.
-pub(crate) fn pod(spec: &Value, path: &str, problems: &mut FieldErrors) {
-    let (context, path) = (&spec["securityContext"], at(path, "securityContext"));
+pub(crate) fn validate_pod(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let (context, path) = (&spec["securityContext"], child_path(path, "securityContext"));
     if spec["shareProcessNamespace"] == true && spec["hostPID"] == true {
-        let why = "ShareProcessNamespace and HostPID cannot both be enabled";
-        problems.invalid(at(&path, "shareProcessNamespace"), &true.into(), why);
+        let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
+        errors.invalid(child_path(&path, "shareProcessNamespace"), &true.into(), detail);
     }
     if !context.is_object() {
         return;
     }
     for member in ["fsGroup", "runAsUser", "runAsGroup"] {
-        id(&context[member], at(&path, member), problems);
+        validate_id(&context[member], child_path(&path, member), errors);
     }
-    for (place, group) in items(context, "supplementalGroups").iter().enumerate() {
-        id(group, format!("{path}.supplementalGroups[{place}]"), problems);
+    for (index, group) in items(context, "supplementalGroups").iter().enumerate() {
+        validate_id(group, format!("{path}.supplementalGroups[{index}]"), errors);
     }
-    known(context, "fsGroupChangePolicy", &path, &["Always", "OnRootMismatch"], problems);
-    known(context, "supplementalGroupsPolicy", &path, &["Merge", "Strict"], problems);
-    profiles(context, &path, problems);
-    sysctls(spec, context, &at(&path, "sysctls"), problems);
+    optional_one_of(context, "fsGroupChangePolicy", &path, &["Always", "OnRootMismatch"], errors);
+    optional_one_of(context, "supplementalGroupsPolicy", &path, &["Merge", "Strict"], errors);
+    validate_profiles(context, &path, errors);
+    validate_sysctls(spec, context, &child_path(&path, "sysctls"), errors);
 }
 
-fn id(id: &Value, path: String, problems: &mut FieldErrors) {
+fn validate_id(id: &Value, path: String, errors: &mut FieldErrors) {
     if id.as_i64().is_some_and(|number| !(0..=i64::from(i32::MAX)).contains(&number)) {
-        problems.invalid(path, id, ID_RANGE);
+        errors.invalid(path, id, ID_RANGE);
     }
 }
 
-fn profiles(context: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
     for (member, what) in [("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")] {
-        let (profile, path) = (&context[member], at(path, member));
+        let (profile, path) = (&context[member], child_path(path, member));
         if !profile.is_object() {
             continue;
         }
         let file = text(profile, "localhostProfile");
-        let field = at(&path, "localhostProfile");
+        let field = child_path(&path, "localhostProfile");
         match text(profile, "type") {
-            "" => problems.required(at(&path, "type"), &format!("type is required when {member} is set")),
+            "" => errors.required(child_path(&path, "type"), &format!("type is required when {member} is set")),
             "Localhost" if file.is_empty() => {
-                problems.required(field, &format!("must be set when {what} type is Localhost"));
+                errors.required(field, &format!("must be set when {what} type is Localhost"));
             }
-            "Localhost" => super::volumes::below(file, &field, problems),
+            "Localhost" => volumes::validate_descending_path(file, &field, errors),
             _ if !file.is_empty() => {
-                let why = format!("can only be set when {what} type is Localhost");
-                problems.invalid_text(field, file, &why);
+                let detail = format!("can only be set when {what} type is Localhost");
+                errors.invalid_text(field, file, &detail);
             }
-            _ => known(profile, "type", &path, &["Localhost", "RuntimeDefault", "Unconfined"], problems),
+            _ => optional_one_of(profile, "type", &path, &["Localhost", "RuntimeDefault", "Unconfined"], errors),
         }
     }
 }
 
-fn sysctls(spec: &Value, context: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_sysctls(spec: &Value, context: &Value, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
-    for (place, sysctl) in items(context, "sysctls").iter().enumerate() {
-        let (own, field) = (text(sysctl, "name"), format!("{path}[{place}].name"));
+    for (index, sysctl) in items(context, "sysctls").iter().enumerate() {
+        let (own, field) = (text(sysctl, "name"), format!("{path}[{index}].name"));
         if own.is_empty() {
-            problems.required(field.as_str(), "");
-        } else if own.len() > SYSCTL_BYTES_MAX || !sysctl_name(own) {
-            let why = "must have at most 253 characters and match regex \
+            errors.required(field.as_str(), "");
+        } else if own.len() > SYSCTL_BYTES_MAX || !is_sysctl_name(own) {
+            let detail = "must have at most 253 characters and match regex \
                        ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
-            problems.invalid_text(field.as_str(), own, why);
+            errors.invalid_text(field.as_str(), own, detail);
         } else if !seen.insert(own) {
-            problems.duplicate(field.as_str(), &own.into());
+            errors.duplicate(field.as_str(), &own.into());
         }
         let dotted = own.replace('/', ".");
         if spec["hostNetwork"] == true && dotted.starts_with("net.") {
-            problems.invalid_text(field.as_str(), own, "may not be specified when 'hostNetwork' is true");
+            errors.invalid_text(field.as_str(), own, "may not be specified when 'hostNetwork' is true");
         }
         let shared = ["kernel.shm", "kernel.msg", "fs.mqueue."].iter().any(|prefix| dotted.starts_with(prefix));
         if spec["hostIPC"] == true && (shared || dotted == "kernel.sem") {
-            problems.invalid_text(field, own, "may not be specified when 'hostIPC' is true");
+            errors.invalid_text(field, own, "may not be specified when 'hostIPC' is true");
         }
     }
 }
 
-fn sysctl_name(own: &str) -> bool {
+fn is_sysctl_name(own: &str) -> bool {
     own.split(['.', '/']).all(|part| {
         let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
         part.starts_with(plain) && part.ends_with(plain) && part.chars().all(|c| plain(c) || matches!(c, '-' | '_'))
@@ -90,23 +91,23 @@ fn sysctl_name(own: &str) -> bool {
 }
 
 /// The context of a container.
-pub(crate) fn container(context: &Value, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn validate_container(context: &Value, path: &str, errors: &mut FieldErrors) {
     if !context.is_object() {
         return;
     }
     for member in ["runAsUser", "runAsGroup"] {
-        id(&context[member], at(path, member), problems);
+        validate_id(&context[member], child_path(path, member), errors);
     }
-    known(context, "procMount", path, &["Default", "Unmasked"], problems);
-    profiles(context, path, problems);
+    optional_one_of(context, "procMount", path, &["Default", "Unmasked"], errors);
+    validate_profiles(context, path, errors);
     if context["allowPrivilegeEscalation"] == false {
         if context["privileged"] == true {
-            let why = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
-            problems.invalid(path, context, why);
+            let detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
+            errors.invalid(path, context, detail);
         }
         if items(&context["capabilities"], "add").iter().any(|capability| capability == "CAP_SYS_ADMIN") {
-            let why = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
-            problems.invalid(path, context, why);
+            let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
+            errors.invalid(path, context, detail);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What may change of a pod that is there: little, for its node has read the rest. It never checks what a pod may say.
 use crate::kinds::core::pod::qos;
 use crate::validation::checks::{items, text};
-use crate::validation::invalid::FieldErrors;
+use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -10,44 +10,46 @@ const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.con
                           to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was \
                           previously negative)";
 /// What admission gives every pod, and what a client who sends a pod anew need not know of.
-const GIVEN_TOLERATIONS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-const GIVEN: [&str; 3] = ["priority", "preemptionPolicy", "tolerations"];
+const ADMISSION_TOLERATIONS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+const ADMISSION_FIELDS: [&str; 3] = ["priority", "preemptionPolicy", "tolerations"];
+/// A pod that a file on its node made is not the API's to change.
+const MIRROR: &str = "kubernetes.io/config.mirror";
 
-pub(crate) fn spec(old: &Value, new: &Value, problems: &mut FieldErrors) {
+pub(crate) fn validate(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old == new {
         return;
     }
     for list in ["containers", "initContainers"] {
         if items(old, list).len() != items(new, list).len() {
-            problems.forbidden(format!("spec.{list}"), "pod updates may not add or remove containers");
+            errors.forbidden(format!("spec.{list}"), "pod updates may not add or remove containers");
             return;
         }
     }
-    deadline(&old["activeDeadlineSeconds"], &new["activeDeadlineSeconds"], problems);
-    tolerations(old, new, problems);
-    gates(old, new, problems);
-    let (before, after) = (munged(old, new), munged(new, new));
+    validate_deadline(&old["activeDeadlineSeconds"], &new["activeDeadlineSeconds"], errors);
+    validate_tolerations(old, new, errors);
+    validate_scheduling_gates(old, new, errors);
+    let (before, after) = (with_mutable_fields_of(old, new), with_mutable_fields_of(new, new));
     if before != after {
-        problems.forbidden("spec", &format!("{MAY_CHANGE}\n{}", shown(&before, &after)));
+        errors.forbidden("spec", &format!("{MAY_CHANGE}\n{}", format_diff(&before, &after)));
     }
 }
 
-fn deadline(old: &Value, new: &Value, problems: &mut FieldErrors) {
+fn validate_deadline(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let path = "spec.activeDeadlineSeconds";
     match (old.as_i64(), new.as_i64()) {
         (_, Some(after)) if !(0..=i64::from(i32::MAX)).contains(&after) => {
-            problems.invalid(path, new, "must be between 0 and 2147483647, inclusive");
+            errors.invalid(path, new, "must be between 0 and 2147483647, inclusive");
         }
         (Some(before), Some(after)) if after > before => {
-            problems.invalid(path, new, "must be less than or equal to previous value");
+            errors.invalid(path, new, "must be less than or equal to previous value");
         }
-        (Some(_), None) => problems.invalid(path, new, "must not update from a positive integer to nil value"),
+        (Some(_), None) => errors.invalid(path, new, "must not update from a positive integer to nil value"),
         _ => {}
     }
 }
 
 /// Of those that were there, only `tolerationSeconds` may change.
-fn tolerations(old: &Value, new: &Value, problems: &mut FieldErrors) {
+fn validate_tolerations(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let after = items(new, "tolerations");
     let same = |a: &Value, b: &Value| {
         let operator =
@@ -55,28 +57,28 @@ fn tolerations(old: &Value, new: &Value, problems: &mut FieldErrors) {
         operator(a) == operator(b) && ["key", "value", "effect"].iter().all(|member| text(a, member) == text(b, member))
     };
     for toleration in items(old, "tolerations") {
-        let given = GIVEN_TOLERATIONS.contains(&text(toleration, "key"));
+        let given = ADMISSION_TOLERATIONS.contains(&text(toleration, "key"));
         if !given && !after.iter().any(|other| same(toleration, other)) {
-            let why = "existing toleration can not be modified except its tolerationSeconds";
-            problems.forbidden("spec.tolerations", why);
+            let detail = "existing toleration can not be modified except its tolerationSeconds";
+            errors.forbidden("spec.tolerations", detail);
             return;
         }
     }
 }
 
-fn gates(old: &Value, new: &Value, problems: &mut FieldErrors) {
+fn validate_scheduling_gates(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let known: BTreeSet<&str> = items(old, "schedulingGates").iter().map(|gate| text(gate, "name")).collect();
-    for (at, gate) in items(new, "schedulingGates").iter().enumerate() {
+    for (index, gate) in items(new, "schedulingGates").iter().enumerate() {
         let name = text(gate, "name");
         if !known.contains(name) {
-            let why = format!("only deletion is allowed, but found new scheduling gate '{name}'");
-            problems.forbidden(format!("spec.schedulingGates[{at}]"), &why);
+            let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
+            errors.forbidden(format!("spec.schedulingGates[{index}]"), &detail);
         }
     }
 }
 
 /// A spec with what may change as in `new`, so that what may not can be compared.
-fn munged(spec: &Value, new: &Value) -> Value {
+fn with_mutable_fields_of(spec: &Value, new: &Value) -> Value {
     let mut munged = spec.clone();
     let Some(members) = munged.as_object_mut() else { return munged };
     for member in ["activeDeadlineSeconds", "schedulingGates"] {
@@ -91,7 +93,7 @@ fn munged(spec: &Value, new: &Value) -> Value {
             };
         }
     }
-    for member in GIVEN {
+    for member in ADMISSION_FIELDS {
         if new[member].is_null() || member == "tolerations" {
             members.remove(member);
         }
@@ -112,7 +114,7 @@ fn munged(spec: &Value, new: &Value) -> Value {
 }
 
 /// What differs, a line each.
-fn shown(before: &Value, after: &Value) -> String {
+fn format_diff(before: &Value, after: &Value) -> String {
     let (Some(before), Some(after)) = (before.as_object(), after.as_object()) else { return String::new() };
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     let mut lines = Vec::new();
@@ -123,13 +125,10 @@ fn shown(before: &Value, after: &Value) -> String {
     lines.concat()
 }
 
-/// A pod that a file on its node made is not the API's to change.
-const MIRROR: &str = "kubernetes.io/config.mirror";
-
 /// `/ephemeralcontainers` only adds.
-pub(crate) fn ephemeral(old: &Value, new: &Value, problems: &mut FieldErrors) {
+pub(crate) fn validate_ephemeral_containers(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if !old["metadata"]["annotations"][MIRROR].is_null() {
-        problems.forbidden("", "static pods do not support ephemeral containers");
+        errors.forbidden("", "static pods do not support ephemeral containers");
         return;
     }
     let (list, field) = ("ephemeralContainers", "spec.ephemeralContainers");
@@ -137,12 +136,13 @@ pub(crate) fn ephemeral(old: &Value, new: &Value, problems: &mut FieldErrors) {
         let own = text(was, "name");
         match items(&new["spec"], list).iter().find(|now| now["name"] == was["name"]) {
             None => {
-                let why = format!("existing ephemeral containers {own:?} may not be removed\n");
-                problems.forbidden(field, &why);
+                let detail = format!("existing ephemeral containers {own:?} may not be removed\n");
+                errors.forbidden(field, &detail);
             }
             Some(now) if now != was => {
-                let why = format!("existing ephemeral containers {own:?} may not be changed\n{}", shown(was, now));
-                problems.forbidden(field, &why);
+                let detail =
+                    format!("existing ephemeral containers {own:?} may not be changed\n{}", format_diff(was, now));
+                errors.forbidden(field, &detail);
             }
             Some(_) => {}
         }
@@ -150,14 +150,14 @@ pub(crate) fn ephemeral(old: &Value, new: &Value, problems: &mut FieldErrors) {
 }
 
 /// `/resize` changes how much processor and memory containers may use, and nothing that would make another pod of it.
-pub(crate) fn resize(old: &Value, new: &Value, problems: &mut FieldErrors) {
+pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if !old["metadata"]["annotations"][MIRROR].is_null() {
-        problems.forbidden("", "static pods cannot be resized");
+        errors.forbidden("", "static pods cannot be resized");
         return;
     }
     let (before, after) = (&old["spec"], &new["spec"]);
     if before["os"]["name"] == "windows" {
-        problems.forbidden("", "windows pods cannot be resized");
+        errors.forbidden("", "windows pods cannot be resized");
         return;
     }
     let class = qos::qos_class(after);
@@ -166,53 +166,55 @@ pub(crate) fn resize(old: &Value, new: &Value, problems: &mut FieldErrors) {
         known => known,
     };
     if was != class {
-        problems.invalid_text("spec", class, "Pod QOS Class may not change as a result of resizing");
+        errors.invalid_text("spec", class, "Pod QOS Class may not change as a result of resizing");
     }
     for list in ["containers", "initContainers"] {
         let (had, have) = (items(before, list), items(after, list));
         if had.len() != have.len() {
-            problems
-                .forbidden(format!("spec.{list}"), &format!("{} may not be added or removed on resize", kind(list)));
+            errors.forbidden(
+                format!("spec.{list}"),
+                &format!("{} may not be added or removed on resize", describe_container_list(list)),
+            );
             return;
         }
-        for (place, (was, now)) in had.iter().zip(have).enumerate() {
-            let path = format!("spec.{list}[{place}]");
+        for (index, (was, now)) in had.iter().zip(have).enumerate() {
+            let path = format!("spec.{list}[{index}]");
             if was["name"] != now["name"] {
-                let why = format!("{} may not be renamed or reordered on resize", kind(list));
-                problems.forbidden(path, &why);
+                let detail = format!("{} may not be renamed or reordered on resize", describe_container_list(list));
+                errors.forbidden(path, &detail);
                 continue;
             }
             if list == "initContainers" && was["restartPolicy"] != "Always" && was["resources"] != now["resources"] {
-                let why = "resources for non-sidecar init containers are immutable";
-                problems.invalid(format!("{path}.resources"), &now["resources"], why);
+                let detail = "resources for non-sidecar init containers are immutable";
+                errors.invalid(format!("{path}.resources"), &now["resources"], detail);
             }
-            removed(&was["resources"], &now["resources"], &path, problems);
+            validate_not_removed(&was["resources"], &now["resources"], &path, errors);
         }
     }
-    let (before, after) = (sized(before), sized(after));
+    let (before, after) = (without_resizable_fields(before), without_resizable_fields(after));
     if before != after {
-        let why = format!("only cpu and memory resources are mutable\n{}", shown(&before, &after));
-        problems.forbidden("spec", &why);
+        let detail = format!("only cpu and memory resources are mutable\n{}", format_diff(&before, &after));
+        errors.forbidden("spec", &detail);
     }
 }
 
-fn kind(list: &str) -> &'static str {
+fn describe_container_list(list: &str) -> &'static str {
     if list == "containers" { "containers" } else { "initContainers" }
 }
 
 /// What a container was given stays given, if in another amount.
-fn removed(old: &Value, new: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_not_removed(old: &Value, new: &Value, path: &str, errors: &mut FieldErrors) {
     for (part, what) in [("requests", "requests"), ("limits", "limits")] {
         let gone = ["cpu", "memory"].into_iter().any(|own| !old[part][own].is_null() && new[part][own].is_null());
         if gone {
-            let why = format!("resource {what} cannot be removed");
-            problems.forbidden(format!("{path}.resources.{part}"), &why);
+            let detail = format!("resource {what} cannot be removed");
+            errors.forbidden(format!("{path}.resources.{part}"), &detail);
         }
     }
 }
 
 /// A spec without the amounts that may change.
-fn sized(spec: &Value) -> Value {
+fn without_resizable_fields(spec: &Value) -> Value {
     let mut spec = spec.clone();
     for list in ["containers", "initContainers"] {
         for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {

@@ -1,10 +1,10 @@
 //! What a pod and a pod template may say. It never asks whether a node could run it.
-use super::{affinity, containers, os, security_context, volumes};
-use crate::schema::validate::amounts;
-use crate::validation::checks::{all, at, demanded, items, known, named, one_of, text, texts};
-use crate::validation::invalid::FieldErrors;
-use crate::validation::names;
-use crate::validation::{ip, labels};
+use crate::kinds::core::pod::{affinity, containers, os, security_context, volumes};
+use crate::validation::checks::{
+    child_path, invalid_each, items, one_of, optional_name, optional_one_of, require_text, text, texts,
+};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{ip, labels, names, resources};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -13,45 +13,45 @@ const SEARCHES_MAX: usize = 32;
 const SEARCH_BYTES_MAX: usize = 2_048;
 
 /// The template of a workload, at `path`.
-pub(crate) fn template(template: &Value, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn validate_template(template: &Value, path: &str, errors: &mut FieldErrors) {
     let meta = &template["metadata"];
-    labels::labels(meta, "labels", &format!("{path}.metadata.labels"), problems);
-    labels::annotations(meta, &format!("{path}.metadata.annotations"), problems);
-    spec(&template["spec"], &at(path, "spec"), problems);
+    labels::validate(meta, "labels", &format!("{path}.metadata.labels"), errors);
+    labels::validate_annotations(meta, &format!("{path}.metadata.annotations"), errors);
+    validate_spec(&template["spec"], &child_path(path, "spec"), errors);
     if !items(&template["spec"], "ephemeralContainers").is_empty() {
-        let why = "ephemeral containers not allowed in pod template";
-        problems.forbidden(format!("{path}.spec.ephemeralContainers"), why);
+        let detail = "ephemeral containers not allowed in pod template";
+        errors.forbidden(format!("{path}.spec.ephemeralContainers"), detail);
     }
 }
 
 /// What holds of new pods alone.
-pub(crate) fn new_pod(spec: &Value, problems: &mut FieldErrors) {
+pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
     if !items(spec, "ephemeralContainers").is_empty() {
-        problems.forbidden("spec.ephemeralContainers", "cannot be set on create");
+        errors.forbidden("spec.ephemeralContainers", "cannot be set on create");
     }
     if !text(spec, "nodeName").is_empty() && !items(spec, "schedulingGates").is_empty() {
-        problems.forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared");
+        errors.forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared");
     }
 }
 
-pub(crate) fn spec(spec: &Value, path: &str, problems: &mut FieldErrors) {
-    let volumes = volumes::names(spec, path, problems);
-    let claims = claims(spec, path, problems);
-    containers::all_of(spec, path, &containers::Pod { volumes, claims }, problems);
-    one_of(&at(path, "restartPolicy"), text(spec, "restartPolicy"), &["Always", "OnFailure", "Never"], problems);
+pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let volumes = volumes::validate(spec, path, errors);
+    let claims = validate_resource_claims(spec, path, errors);
+    containers::validate(spec, path, &containers::PodScope { volumes, claims }, errors);
+    one_of(&child_path(path, "restartPolicy"), text(spec, "restartPolicy"), &["Always", "OnFailure", "Never"], errors);
     let policies = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
-    one_of(&at(path, "dnsPolicy"), text(spec, "dnsPolicy"), &policies, problems);
-    labels::labels(spec, "nodeSelector", &at(path, "nodeSelector"), problems);
-    security_context::pod(spec, path, problems);
+    one_of(&child_path(path, "dnsPolicy"), text(spec, "dnsPolicy"), &policies, errors);
+    labels::validate(spec, "nodeSelector", &child_path(path, "nodeSelector"), errors);
+    security_context::validate_pod(spec, path, errors);
     if spec["affinity"].is_object() {
-        affinity::affinity(&spec["affinity"], &at(path, "affinity"), problems);
+        affinity::validate(&spec["affinity"], &child_path(path, "affinity"), errors);
     }
-    dns(spec, path, problems);
-    for (place, gate) in items(spec, "readinessGates").iter().enumerate() {
+    validate_dns_config(spec, path, errors);
+    for (index, gate) in items(spec, "readinessGates").iter().enumerate() {
         let own = text(gate, "conditionType");
-        all(&format!("{path}.readinessGates[{place}].conditionType"), own, names::qualified(own), problems);
+        invalid_each(&format!("{path}.readinessGates[{index}].conditionType"), own, names::qualified(own), errors);
     }
-    affinity::spreading(spec, path, problems);
+    affinity::validate_topology_spread(spec, path, errors);
     for (member, check) in [
         ("serviceAccountName", names::subdomain as fn(&str) -> Vec<String>),
         ("nodeName", names::subdomain),
@@ -61,114 +61,118 @@ pub(crate) fn spec(spec: &Value, path: &str, problems: &mut FieldErrors) {
         ("runtimeClassName", names::subdomain),
         ("schedulerName", names::qualified),
     ] {
-        named(spec, member, path, check, problems);
+        optional_name(spec, member, path, check, errors);
     }
     let deadline = &spec["activeDeadlineSeconds"];
     if deadline.as_i64().is_some_and(|seconds| !(1..=i64::from(i32::MAX)).contains(&seconds)) {
-        problems.invalid(at(path, "activeDeadlineSeconds"), deadline, "must be between 1 and 2147483647, inclusive");
+        errors.invalid(
+            child_path(path, "activeDeadlineSeconds"),
+            deadline,
+            "must be between 1 and 2147483647, inclusive",
+        );
     }
-    for (place, toleration) in items(spec, "tolerations").iter().enumerate() {
-        affinity::toleration(toleration, &format!("{path}.tolerations[{place}]"), problems);
+    for (index, toleration) in items(spec, "tolerations").iter().enumerate() {
+        affinity::validate_toleration(toleration, &format!("{path}.tolerations[{index}]"), errors);
     }
-    for (place, alias) in items(spec, "hostAliases").iter().enumerate() {
-        let path = format!("{path}.hostAliases[{place}]");
-        ip::lenient(text(alias, "ip"), &at(&path, "ip"), problems);
+    for (index, alias) in items(spec, "hostAliases").iter().enumerate() {
+        let path = format!("{path}.hostAliases[{index}]");
+        ip::validate_legacy(text(alias, "ip"), &child_path(&path, "ip"), errors);
         for host in texts(alias, "hostnames") {
-            all(&at(&path, "hostnames"), host, names::subdomain(host), problems);
+            invalid_each(&child_path(&path, "hostnames"), host, names::subdomain(host), errors);
         }
     }
-    known(spec, "preemptionPolicy", path, &["PreemptLowerPriority", "Never"], problems);
+    optional_one_of(spec, "preemptionPolicy", path, &["PreemptLowerPriority", "Never"], errors);
     for (own, amount) in spec["overhead"].as_object().into_iter().flatten() {
-        amounts::amount(own, amount, &format!("{path}.overhead[{own}]"), problems);
+        resources::validate_quantity(own, amount, &format!("{path}.overhead[{own}]"), errors);
     }
-    known(&spec["os"], "name", &at(path, "os"), &["linux", "windows"], problems);
-    os::pod(spec, path, problems);
-    gates(spec, path, problems);
+    optional_one_of(&spec["os"], "name", &child_path(path, "os"), &["linux", "windows"], errors);
+    os::validate(spec, path, errors);
+    validate_scheduling_gates(spec, path, errors);
 }
 
 /// The claims that a pod names for its containers.
-fn claims<'a>(spec: &'a Value, path: &str, problems: &mut FieldErrors) -> BTreeSet<&'a str> {
+fn validate_resource_claims<'a>(spec: &'a Value, path: &str, errors: &mut FieldErrors) -> BTreeSet<&'a str> {
     let mut seen = BTreeSet::new();
-    for (place, claim) in items(spec, "resourceClaims").iter().enumerate() {
-        let path = format!("{path}.resourceClaims[{place}]");
-        let own = demanded(claim, "name", &path, problems);
+    for (index, claim) in items(spec, "resourceClaims").iter().enumerate() {
+        let path = format!("{path}.resourceClaims[{index}]");
+        let own = require_text(claim, "name", &path, errors);
         if !own.is_empty() {
             if !seen.insert(own) {
-                problems.duplicate(at(&path, "name"), &own.into());
+                errors.duplicate(child_path(&path, "name"), &own.into());
             }
-            all(&at(&path, "name"), own, names::label(own), problems);
+            invalid_each(&child_path(&path, "name"), own, names::label(own), errors);
         }
         let sources = ["resourceClaimName", "resourceClaimTemplateName"];
         match sources.iter().filter(|member| claim[**member].is_string()).count() {
             0 => {
-                let why = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
-                problems.invalid(path.as_str(), claim, why);
+                let detail = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
+                errors.invalid(path.as_str(), claim, detail);
             }
             1 => {}
             _ => {
-                let why = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified";
-                problems.invalid(path.as_str(), claim, why);
+                let detail = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified";
+                errors.invalid(path.as_str(), claim, detail);
             }
         }
         for member in sources {
-            named(claim, member, &path, names::subdomain, problems);
+            optional_name(claim, member, &path, names::subdomain, errors);
         }
     }
     seen
 }
 
-fn dns(spec: &Value, path: &str, problems: &mut FieldErrors) {
-    let (config, path) = (&spec["dnsConfig"], at(path, "dnsConfig"));
+fn validate_dns_config(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let (config, path) = (&spec["dnsConfig"], child_path(path, "dnsConfig"));
     let none = spec["dnsPolicy"] == "None";
     if !config.is_object() {
         if none {
-            problems.required(path, "must provide `dnsConfig` when `dnsPolicy` is None");
+            errors.required(path, "must provide `dnsConfig` when `dnsPolicy` is None");
         }
         return;
     }
     let (servers, searches) = (texts(config, "nameservers"), texts(config, "searches"));
     if none && servers.is_empty() {
-        let why = "must provide at least one DNS nameserver when `dnsPolicy` is None";
-        problems.required(at(&path, "nameservers"), why);
+        let detail = "must provide at least one DNS nameserver when `dnsPolicy` is None";
+        errors.required(child_path(&path, "nameservers"), detail);
     }
     if servers.len() > NAMESERVERS_MAX {
-        let why = format!("must not have more than {NAMESERVERS_MAX} nameservers");
-        problems.invalid(at(&path, "nameservers"), &config["nameservers"], &why);
+        let detail = format!("must not have more than {NAMESERVERS_MAX} nameservers");
+        errors.invalid(child_path(&path, "nameservers"), &config["nameservers"], &detail);
     }
-    for (place, server) in servers.into_iter().enumerate() {
-        ip::lenient(server, &format!("{path}.nameservers[{place}]"), problems);
+    for (index, server) in servers.into_iter().enumerate() {
+        ip::validate_legacy(server, &format!("{path}.nameservers[{index}]"), errors);
     }
     if searches.len() > SEARCHES_MAX {
-        let why = format!("must not have more than {SEARCHES_MAX} search paths");
-        problems.invalid(at(&path, "searches"), &config["searches"], &why);
+        let detail = format!("must not have more than {SEARCHES_MAX} search paths");
+        errors.invalid(child_path(&path, "searches"), &config["searches"], &detail);
     }
     if searches.join(" ").len() > SEARCH_BYTES_MAX {
-        let why =
+        let detail =
             format!("must not have more than {SEARCH_BYTES_MAX} characters (including spaces) in the search list");
-        problems.invalid(at(&path, "searches"), &config["searches"], &why);
+        errors.invalid(child_path(&path, "searches"), &config["searches"], &detail);
     }
-    for (place, search) in searches.into_iter().enumerate() {
+    for (index, search) in searches.into_iter().enumerate() {
         // One that ends with a dot, or is one, or starts with an underscore, is a path too.
         let search = search.strip_suffix('.').unwrap_or(search).replace('_', "-");
         if !search.is_empty() && !search.starts_with('-') {
-            let whys = names::subdomain(&search);
-            all(&format!("{path}.searches[{place}]"), &search, whys, problems);
+            let details = names::subdomain(&search);
+            invalid_each(&format!("{path}.searches[{index}]"), &search, details, errors);
         }
     }
-    for (place, option) in items(config, "options").iter().enumerate() {
+    for (index, option) in items(config, "options").iter().enumerate() {
         if text(option, "name").is_empty() {
-            problems.required(format!("{path}.options[{place}]"), "must not be empty");
+            errors.required(format!("{path}.options[{index}]"), "must not be empty");
         }
     }
 }
 
-fn gates(spec: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_scheduling_gates(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
-    for (place, gate) in items(spec, "schedulingGates").iter().enumerate() {
-        let (path, name) = (format!("{path}.schedulingGates[{place}]"), text(gate, "name"));
-        all(&path, name, names::qualified(name), problems);
+    for (index, gate) in items(spec, "schedulingGates").iter().enumerate() {
+        let (path, name) = (format!("{path}.schedulingGates[{index}]"), text(gate, "name"));
+        invalid_each(&path, name, names::qualified(name), errors);
         if !seen.insert(name) {
-            problems.duplicate(path, &gate["name"]);
+            errors.duplicate(path, &gate["name"]);
         }
     }
 }

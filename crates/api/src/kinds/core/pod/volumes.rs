@@ -1,8 +1,10 @@
 //! What a volume is made of, in pods and in PersistentVolumes. It never asks whether what a source names is there.
-use super::environment;
+use crate::kinds::core::pod::environment;
 use crate::quantity::Quantity;
-use crate::validation::checks::{all, at, demanded, driver_name, items, known, number, text};
-use crate::validation::invalid::FieldErrors;
+use crate::validation::checks::{
+    child_path, invalid_each, items, number, optional_one_of, require_text, text, validate_driver_name,
+};
+use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -45,190 +47,190 @@ const HOST_PATHS: [&str; 8] =
 const MODE_RANGE: &str = "must be a number between 0 and 0777 (octal), both inclusive";
 
 /// Whether a member of a volume is what it is made of.
-pub(crate) fn is(member: &str) -> bool {
+pub(crate) fn is_source(member: &str) -> bool {
     member == "local" || SOURCES.iter().any(|(source, _)| *source == member)
 }
 
 /// A volume of a pod: one source, and what it must say.
-pub(crate) fn pod(volume: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_volume(volume: &Value, path: &str, errors: &mut FieldErrors) {
     let mut found = 0;
     for (source, needed) in SOURCES.iter().filter(|(source, _)| volume[*source].is_object()) {
         found += 1;
         if found > 1 {
-            problems.forbidden(at(path, source), "may not specify more than 1 volume type");
+            errors.forbidden(child_path(path, source), "may not specify more than 1 volume type");
             continue;
         }
-        one(source, &volume[*source], needed, &at(path, source), problems);
+        validate_source(source, &volume[*source], needed, &child_path(path, source), errors);
     }
     if found == 0 {
-        problems.required(path, "must specify a volume type");
+        errors.required(path, "must specify a volume type");
     }
 }
 
-fn one(kind: &str, source: &Value, needed: &[&str], path: &str, problems: &mut FieldErrors) {
+fn validate_source(kind: &str, source: &Value, needed: &[&str], path: &str, errors: &mut FieldErrors) {
     for member in needed {
-        demanded(source, member, path, problems);
+        require_text(source, member, path, errors);
     }
     match kind {
         "emptyDir" => {
             let limit = text(source, "sizeLimit");
             if Quantity::parse(limit).is_ok_and(|limit| limit.is_negative()) {
-                let why = "SizeLimit field must be a valid resource quantity";
-                problems.forbidden(at(path, "sizeLimit"), why);
+                let detail = "SizeLimit field must be a valid resource quantity";
+                errors.forbidden(child_path(path, "sizeLimit"), detail);
             }
         }
         "hostPath" => {
-            no_steps_back(text(source, "path"), &at(path, "path"), problems);
-            known(source, "type", path, &HOST_PATHS, problems);
+            validate_no_backsteps(text(source, "path"), &child_path(path, "path"), errors);
+            optional_one_of(source, "type", path, &HOST_PATHS, errors);
         }
-        "gitRepo" => below(text(source, "directory"), &at(path, "directory"), problems),
+        "gitRepo" => validate_descending_path(text(source, "directory"), &child_path(path, "directory"), errors),
         "nfs" => {
             let own = text(source, "path");
             if !own.is_empty() && !own.starts_with('/') {
-                problems.invalid_text(at(path, "path"), own, "must be an absolute path");
+                errors.invalid_text(child_path(path, "path"), own, "must be an absolute path");
             }
         }
         "gcePersistentDisk" | "awsElasticBlockStore" => {
             let partition = number(source, "partition");
             if !(0..=255).contains(&partition) {
-                let why = "must be between 0 and 255, inclusive";
-                problems.invalid(at(path, "partition"), &partition.into(), why);
+                let detail = "must be between 0 and 255, inclusive";
+                errors.invalid(child_path(path, "partition"), &partition.into(), detail);
             }
         }
         "rbd" | "cephfs" => {
             if items(source, "monitors").is_empty() {
-                problems.required(at(path, "monitors"), "");
+                errors.required(child_path(path, "monitors"), "");
             }
         }
-        "secret" | "configMap" | "downwardAPI" => files(kind, source, path, problems),
-        "projected" => projected(source, path, problems),
+        "secret" | "configMap" | "downwardAPI" => validate_files(kind, source, path, errors),
+        "projected" => validate_projected(source, path, errors),
         "ephemeral" => {
             if source["volumeClaimTemplate"].is_null() {
-                problems.required(at(path, "volumeClaimTemplate"), "");
+                errors.required(child_path(path, "volumeClaimTemplate"), "");
             }
         }
-        "csi" => driver_name(text(source, "driver"), &at(path, "driver"), problems),
-        "image" => known(source, "pullPolicy", path, &["Always", "IfNotPresent", "Never"], problems),
+        "csi" => validate_driver_name(text(source, "driver"), &child_path(path, "driver"), errors),
+        "image" => optional_one_of(source, "pullPolicy", path, &["Always", "IfNotPresent", "Never"], errors),
         _ => {}
     }
 }
 
-fn mode(value: &Value, path: String, problems: &mut FieldErrors) {
+fn validate_mode(value: &Value, path: String, errors: &mut FieldErrors) {
     if value.as_i64().is_some_and(|mode| !(0..=0o777).contains(&mode)) {
-        problems.invalid(path, value, MODE_RANGE);
+        errors.invalid(path, value, MODE_RANGE);
     }
 }
 
 /// A source whose items become files.
-fn files(kind: &str, source: &Value, path: &str, problems: &mut FieldErrors) {
-    mode(&source["defaultMode"], at(path, "defaultMode"), problems);
-    for (place, item) in items(source, "items").iter().enumerate() {
-        let path = format!("{path}.items[{place}]");
+fn validate_files(kind: &str, source: &Value, path: &str, errors: &mut FieldErrors) {
+    validate_mode(&source["defaultMode"], child_path(path, "defaultMode"), errors);
+    for (index, item) in items(source, "items").iter().enumerate() {
+        let path = format!("{path}.items[{index}]");
         if kind == "downwardAPI" {
-            downward(item, &path, problems);
+            validate_downward_api_file(item, &path, errors);
         } else {
-            demanded(item, "key", &path, problems);
-            file(text(item, "path"), &at(&path, "path"), problems);
+            require_text(item, "key", &path, errors);
+            validate_file_path(text(item, "path"), &child_path(&path, "path"), errors);
         }
-        mode(&item["mode"], at(&path, "mode"), problems);
+        validate_mode(&item["mode"], child_path(&path, "mode"), errors);
     }
 }
 
-fn downward(item: &Value, path: &str, problems: &mut FieldErrors) {
-    file(text(item, "path"), &at(path, "path"), problems);
+fn validate_downward_api_file(item: &Value, path: &str, errors: &mut FieldErrors) {
+    validate_file_path(text(item, "path"), &child_path(path, "path"), errors);
     let (field, resource) = (&item["fieldRef"], &item["resourceFieldRef"]);
     if field.is_object() {
-        environment::file_field(field, &at(path, "fieldRef"), problems);
+        environment::validate_volume_field_ref(field, &child_path(path, "fieldRef"), errors);
         if resource.is_object() {
-            let why = "fieldRef and resourceFieldRef can not be specified simultaneously";
-            problems.invalid_text(path, "resource", why);
+            let detail = "fieldRef and resourceFieldRef can not be specified simultaneously";
+            errors.invalid_text(path, "resource", detail);
         }
     } else if resource.is_object() {
         if text(resource, "containerName").is_empty() {
-            problems.required(at(&at(path, "resourceFieldRef"), "containerName"), "");
+            errors.required(child_path(&child_path(path, "resourceFieldRef"), "containerName"), "");
         } else {
-            environment::amount(resource, &at(path, "resourceFieldRef"), problems);
+            environment::validate_resource_field_ref(resource, &child_path(path, "resourceFieldRef"), errors);
         }
     } else {
-        problems.required(path, "one of fieldRef and resourceFieldRef is required");
+        errors.required(path, "one of fieldRef and resourceFieldRef is required");
     }
 }
 
-fn projected(source: &Value, path: &str, problems: &mut FieldErrors) {
-    mode(&source["defaultMode"], at(path, "defaultMode"), problems);
+fn validate_projected(source: &Value, path: &str, errors: &mut FieldErrors) {
+    validate_mode(&source["defaultMode"], child_path(path, "defaultMode"), errors);
     let mut paths = BTreeSet::new();
-    for (place, part) in items(source, "sources").iter().enumerate() {
-        let path = format!("{path}.sources[{place}]");
+    for (index, part) in items(source, "sources").iter().enumerate() {
+        let path = format!("{path}.sources[{index}]");
         let kinds = ["secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle"];
         for (nth, kind) in kinds.into_iter().filter(|kind| part[*kind].is_object()).enumerate() {
-            let (inner, path) = (&part[kind], at(&path, kind));
+            let (inner, path) = (&part[kind], child_path(&path, kind));
             if nth > 0 {
-                problems.forbidden(path, "may not specify more than 1 volume type");
+                errors.forbidden(path, "may not specify more than 1 volume type");
                 continue;
             }
             match kind {
-                "serviceAccountToken" => token(inner, &path, problems),
-                "clusterTrustBundle" => file(text(inner, "path"), &at(&path, "path"), problems),
+                "serviceAccountToken" => validate_token(inner, &path, errors),
+                "clusterTrustBundle" => validate_file_path(text(inner, "path"), &child_path(&path, "path"), errors),
                 _ => {
                     if kind != "downwardAPI" {
-                        demanded(inner, "name", &path, problems);
+                        require_text(inner, "name", &path, errors);
                     }
-                    files(kind, inner, &path, problems);
+                    validate_files(kind, inner, &path, errors);
                 }
             }
             let own = std::iter::once(inner).chain(items(inner, "items")).map(|item| text(item, "path"));
             for own in own.filter(|own| !own.is_empty()) {
                 if !paths.insert(own) {
-                    let why = "conflicting duplicate paths";
-                    problems.invalid_text(path.as_str(), own, why);
+                    let detail = "conflicting duplicate paths";
+                    errors.invalid_text(path.as_str(), own, detail);
                 }
             }
         }
     }
 }
 
-fn token(token: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_token(token: &Value, path: &str, errors: &mut FieldErrors) {
     let seconds = &token["expirationSeconds"];
-    let field = at(path, "expirationSeconds");
+    let field = child_path(path, "expirationSeconds");
     match seconds.as_i64() {
         Some(short) if short < 600 => {
-            problems.invalid(field, seconds, "may not specify a duration less than 10 minutes");
+            errors.invalid(field, seconds, "may not specify a duration less than 10 minutes");
         }
         Some(long) if long > 1 << 32 => {
-            problems.invalid(field, seconds, "may not specify a duration larger than 2^32 seconds");
+            errors.invalid(field, seconds, "may not specify a duration larger than 2^32 seconds");
         }
         _ => {}
     }
-    file(text(token, "path"), &at(path, "path"), problems);
+    validate_file_path(text(token, "path"), &child_path(path, "path"), errors);
 }
 
 /// A path that stays below the volume it is in.
-fn file(file: &str, path: &str, problems: &mut FieldErrors) {
+fn validate_file_path(file: &str, path: &str, errors: &mut FieldErrors) {
     if file.is_empty() {
-        problems.required(path, "");
+        errors.required(path, "");
     } else if file.starts_with("..") && !file.starts_with("../") && file != ".." {
-        problems.invalid_text(path, file, "must not start with '..'");
+        errors.invalid_text(path, file, "must not start with '..'");
     } else {
-        below(file, path, problems);
+        validate_descending_path(file, path, errors);
     }
 }
 
 /// A relative path that does not climb.
-pub(crate) fn below(file: &str, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn validate_descending_path(file: &str, path: &str, errors: &mut FieldErrors) {
     if file.starts_with('/') {
-        problems.invalid_text(path, file, "must be a relative path");
+        errors.invalid_text(path, file, "must be a relative path");
     }
-    no_steps_back(file, path, problems);
+    validate_no_backsteps(file, path, errors);
 }
 
-fn no_steps_back(file: &str, path: &str, problems: &mut FieldErrors) {
+fn validate_no_backsteps(file: &str, path: &str, errors: &mut FieldErrors) {
     if file.split('/').any(|part| part == "..") {
-        problems.invalid_text(path, file, "must not contain '..'");
+        errors.invalid_text(path, file, "must not contain '..'");
     }
 }
 
 /// The source of a PersistentVolume, whose members stand beside the rest of its spec.
-pub(crate) fn persistent(spec: &Value, path: &str, problems: &mut FieldErrors) {
+pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let mut found = 0;
     let durable = |source: &str| {
         !matches!(
@@ -247,49 +249,49 @@ pub(crate) fn persistent(spec: &Value, path: &str, problems: &mut FieldErrors) {
     for (source, needed) in SOURCES.iter().filter(|(source, _)| durable(source) && spec[*source].is_object()) {
         found += 1;
         if found > 1 {
-            problems.forbidden(at(path, source), "may not specify more than 1 volume type");
+            errors.forbidden(child_path(path, source), "may not specify more than 1 volume type");
             continue;
         }
-        one(source, &spec[*source], needed, &at(path, source), problems);
+        validate_source(source, &spec[*source], needed, &child_path(path, source), errors);
         if *source == "csi" {
-            demanded(&spec["csi"], "volumeHandle", &at(path, "csi"), problems);
+            require_text(&spec["csi"], "volumeHandle", &child_path(path, "csi"), errors);
         }
     }
     let local = &spec["local"];
     if local.is_object() {
         found += 1;
         if found > 1 {
-            problems.forbidden(at(path, "local"), "may not specify more than 1 volume type");
+            errors.forbidden(child_path(path, "local"), "may not specify more than 1 volume type");
         }
-        let own = demanded(local, "path", &at(path, "local"), problems);
-        no_steps_back(own, &format!("{path}.local.path"), problems);
+        let own = require_text(local, "path", &child_path(path, "local"), errors);
+        validate_no_backsteps(own, &format!("{path}.local.path"), errors);
         if spec["nodeAffinity"].is_null() {
-            problems.required(at(path, "nodeAffinity"), "Local volume requires node affinity");
+            errors.required(child_path(path, "nodeAffinity"), "Local volume requires node affinity");
         }
     }
     if found == 0 {
-        problems.required(path, "must specify a volume type");
+        errors.required(path, "must specify a volume type");
     }
     if spec["hostPath"]["path"] == "/" && spec["persistentVolumeReclaimPolicy"] == "Recycle" {
-        let why = "may not be 'recycle' for a hostPath mount of '/'";
-        problems.forbidden(at(path, "persistentVolumeReclaimPolicy"), why);
+        let detail = "may not be 'recycle' for a hostPath mount of '/'";
+        errors.forbidden(child_path(path, "persistentVolumeReclaimPolicy"), detail);
     }
 }
 
 /// The names of a pod's volumes, which are its own.
-pub(crate) fn names<'a>(spec: &'a Value, path: &str, problems: &mut FieldErrors) -> BTreeSet<&'a str> {
+pub(crate) fn validate<'a>(spec: &'a Value, path: &str, errors: &mut FieldErrors) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
-    for (place, volume) in items(spec, "volumes").iter().enumerate() {
-        let (path, own) = (format!("{path}.volumes[{place}]"), text(volume, "name"));
+    for (index, volume) in items(spec, "volumes").iter().enumerate() {
+        let (path, own) = (format!("{path}.volumes[{index}]"), text(volume, "name"));
         if own.is_empty() {
-            problems.required(at(&path, "name"), "");
+            errors.required(child_path(&path, "name"), "");
         } else {
-            all(&at(&path, "name"), own, names::label(own), problems);
+            invalid_each(&child_path(&path, "name"), own, names::label(own), errors);
             if !names.insert(own) {
-                problems.duplicate(at(&path, "name"), &volume["name"]);
+                errors.duplicate(child_path(&path, "name"), &volume["name"]);
             }
         }
-        pod(volume, &path, problems);
+        validate_volume(volume, &path, errors);
     }
     names
 }

@@ -1,8 +1,9 @@
 //! Service. It gives no addresses: whether one is free is the allocator's to say.
-use crate::validation::checks::{all, duplicate_shown, items, known, named, number, one_of, text, texts};
-use crate::validation::invalid::FieldErrors;
-use crate::validation::names;
-use crate::validation::{ip, labels};
+use crate::validation::checks::{
+    duplicate_formatted, invalid_each, items, number, one_of, optional_name, optional_one_of, text, texts,
+};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{ip, labels, names};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -10,172 +11,172 @@ const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 const OUT_OF_RANGE: &str = "must be between 1 and 65535, inclusive";
 
-pub(crate) fn service(spec: &Value, problems: &mut FieldErrors) {
+pub(crate) fn validate(spec: &Value, errors: &mut FieldErrors) {
     let kind = text(spec, "type");
     let (ports, headless) = (items(spec, "ports"), text(spec, "clusterIP") == "None");
     if ports.is_empty() && !headless && kind != "ExternalName" {
-        problems.required("spec.ports", "");
+        errors.required("spec.ports", "");
     }
     match kind {
         "LoadBalancer" | "NodePort" if headless => {
-            let why = format!("may not be set to 'None' for {kind} services");
-            problems.invalid("spec.clusterIPs[0]", &spec["clusterIP"], &why);
+            let detail = format!("may not be set to 'None' for {kind} services");
+            errors.invalid("spec.clusterIPs[0]", &spec["clusterIP"], &detail);
         }
-        "ExternalName" => external(spec, problems),
+        "ExternalName" => validate_external_name(spec, errors),
         _ => {}
     }
-    self::ports(ports, problems);
-    labels::labels(spec, "selector", "spec.selector", problems);
+    validate_ports(ports, errors);
+    labels::validate(spec, "selector", "spec.selector", errors);
     let affinity = text(spec, "sessionAffinity");
     if affinity.is_empty() {
-        problems.required("spec.sessionAffinity", "");
+        errors.required("spec.sessionAffinity", "");
     } else {
-        one_of("spec.sessionAffinity", affinity, &["ClientIP", "None"], problems);
+        one_of("spec.sessionAffinity", affinity, &["ClientIP", "None"], errors);
     }
     if affinity == "ClientIP" {
         let seconds = &spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"];
         if seconds.as_i64().is_some_and(|seconds| !(1..=86_400).contains(&seconds)) {
             let path = "spec.sessionAffinityConfig.clientIP.timeoutSeconds";
-            problems.invalid(path, seconds, "must be greater than 0 and less than 86400");
+            errors.invalid(path, seconds, "must be greater than 0 and less than 86400");
         }
     }
-    for (place, ip) in texts(spec, "externalIPs").into_iter().enumerate() {
-        let field = format!("spec.externalIPs[{place}]");
-        ip::lenient(ip, &field, problems);
-        ip::no_special(ip, &field, problems);
+    for (index, ip) in texts(spec, "externalIPs").into_iter().enumerate() {
+        let field = format!("spec.externalIPs[{index}]");
+        ip::validate_legacy(ip, &field, errors);
+        ip::validate_not_special(ip, &field, errors);
     }
     if kind.is_empty() {
-        problems.required("spec.type", "");
+        errors.required("spec.type", "");
     } else {
-        one_of("spec.type", kind, &TYPES, problems);
+        one_of("spec.type", kind, &TYPES, errors);
     }
-    known(spec, "internalTrafficPolicy", "spec", &["Cluster", "Local"], problems);
-    families(spec, problems);
-    outside(spec, kind, problems);
+    optional_one_of(spec, "internalTrafficPolicy", "spec", &["Cluster", "Local"], errors);
+    validate_ip_families(spec, errors);
+    validate_external_access(spec, kind, errors);
 }
 
 /// The families of its addresses.
-fn families(spec: &Value, problems: &mut FieldErrors) {
+fn validate_ip_families(spec: &Value, errors: &mut FieldErrors) {
     let (families, ips) = (texts(spec, "ipFamilies"), texts(spec, "clusterIPs"));
-    for (place, family) in families.iter().enumerate() {
-        let field = format!("spec.ipFamilies[{place}]");
+    for (index, family) in families.iter().enumerate() {
+        let field = format!("spec.ipFamilies[{index}]");
         if !matches!(*family, "IPv4" | "IPv6") {
-            problems.unsupported(field.as_str(), &(*family).into(), &["IPv4", "IPv6"]);
+            errors.unsupported(field.as_str(), &(*family).into(), &["IPv4", "IPv6"]);
         }
-        if families[..place].contains(family) {
-            problems.duplicate(field, &(*family).into());
+        if families[..index].contains(family) {
+            errors.duplicate(field, &(*family).into());
         }
     }
     let policies = ["PreferDualStack", "RequireDualStack", "SingleStack"];
-    known(spec, "ipFamilyPolicy", "spec", &policies, problems);
-    for (place, ip) in ips.iter().enumerate() {
-        let field = format!("spec.clusterIPs[{place}]");
+    optional_one_of(spec, "ipFamilyPolicy", "spec", &policies, errors);
+    for (index, ip) in ips.iter().enumerate() {
+        let field = format!("spec.clusterIPs[{index}]");
         if *ip == "None" {
             if ips.len() > 1 {
-                problems.invalid_text(field, ip, "'None' must be the first and only value");
+                errors.invalid_text(field, ip, "'None' must be the first and only value");
             }
-        } else if ip::ip(ip).is_none() {
-            problems.invalid_text(field, ip, ip::NO_IP);
+        } else if ip::parse(ip).is_none() {
+            errors.invalid_text(field, ip, ip::INVALID_IP);
         }
     }
     if ips.len() > 2 {
-        let why = "may only hold up to 2 values";
-        problems.invalid("spec.clusterIPs", &spec["clusterIPs"], why);
+        let detail = "may only hold up to 2 values";
+        errors.invalid("spec.clusterIPs", &spec["clusterIPs"], detail);
     }
 }
 
 /// What a service has that is reached from outside, and another may not have.
-fn outside(spec: &Value, kind: &str, problems: &mut FieldErrors) {
+fn validate_external_access(spec: &Value, kind: &str, errors: &mut FieldErrors) {
     let balanced = kind == "LoadBalancer";
     let external = balanced || kind == "NodePort" || !items(spec, "externalIPs").is_empty();
     let policy = text(spec, "externalTrafficPolicy");
     if !policy.is_empty() && !external {
-        let why = "may only be set for externally-accessible services";
-        problems.invalid_text("spec.externalTrafficPolicy", policy, why);
+        let detail = "may only be set for externally-accessible services";
+        errors.invalid_text("spec.externalTrafficPolicy", policy, detail);
     } else {
-        known(spec, "externalTrafficPolicy", "spec", &["Cluster", "Local"], problems);
+        optional_one_of(spec, "externalTrafficPolicy", "spec", &["Cluster", "Local"], errors);
     }
     let probe = &spec["healthCheckNodePort"];
     if number(spec, "healthCheckNodePort") != 0 && !(balanced && policy == "Local") {
-        let why = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
-        problems.invalid("spec.healthCheckNodePort", probe, why);
+        let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
+        errors.invalid("spec.healthCheckNodePort", probe, detail);
     }
     if !spec["allocateLoadBalancerNodePorts"].is_null() && !balanced {
-        let why = "may only be used when `type` is 'LoadBalancer'";
-        problems.forbidden("spec.allocateLoadBalancerNodePorts", why);
+        let detail = "may only be used when `type` is 'LoadBalancer'";
+        errors.forbidden("spec.allocateLoadBalancerNodePorts", detail);
     }
     let class = &spec["loadBalancerClass"];
     if !class.is_null() && !balanced {
-        problems.forbidden("spec.loadBalancerClass", "may only be used when `type` is 'LoadBalancer'");
+        errors.forbidden("spec.loadBalancerClass", "may only be used when `type` is 'LoadBalancer'");
     }
-    named(spec, "loadBalancerClass", "spec", names::qualified, problems);
-    for (place, range) in texts(spec, "loadBalancerSourceRanges").into_iter().enumerate() {
-        if ip::cidr(range.trim()).is_none() {
-            let field = format!("spec.loadBalancerSourceRanges[{place}]");
-            problems.invalid_text(field, range, ip::NO_CIDR);
+    optional_name(spec, "loadBalancerClass", "spec", names::qualified, errors);
+    for (index, range) in texts(spec, "loadBalancerSourceRanges").into_iter().enumerate() {
+        if ip::parse_cidr(range.trim()).is_none() {
+            let field = format!("spec.loadBalancerSourceRanges[{index}]");
+            errors.invalid_text(field, range, ip::INVALID_CIDR);
         }
     }
     if !items(spec, "loadBalancerSourceRanges").is_empty() && !balanced {
-        let why = "may only be used when `type` is 'LoadBalancer'";
-        problems.forbidden("spec.LoadBalancerSourceRanges", why);
+        let detail = "may only be used when `type` is 'LoadBalancer'";
+        errors.forbidden("spec.LoadBalancerSourceRanges", detail);
     }
     let ways = ["PreferClose", "PreferSameNode", "PreferSameZone"];
-    known(spec, "trafficDistribution", "spec", &ways, problems);
+    optional_one_of(spec, "trafficDistribution", "spec", &ways, errors);
 }
 
-fn external(spec: &Value, problems: &mut FieldErrors) {
+fn validate_external_name(spec: &Value, errors: &mut FieldErrors) {
     if !items(spec, "clusterIPs").is_empty() {
-        problems.forbidden("spec.clusterIPs", "may not be set for ExternalName services");
+        errors.forbidden("spec.clusterIPs", "may not be set for ExternalName services");
     }
     let target = text(spec, "externalName");
     let target = target.strip_suffix('.').unwrap_or(target);
     if target.is_empty() {
-        problems.required("spec.externalName", "");
+        errors.required("spec.externalName", "");
     } else {
-        all("spec.externalName", target, names::subdomain(target), problems);
+        invalid_each("spec.externalName", target, names::subdomain(target), errors);
     }
 }
 
-fn ports(ports: &[Value], problems: &mut FieldErrors) {
+fn validate_ports(ports: &[Value], errors: &mut FieldErrors) {
     let (mut names, mut seen, mut held) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    for (at, port) in ports.iter().enumerate() {
-        let (path, name) = (format!("spec.ports[{at}]"), text(port, "name"));
+    for (index, port) in ports.iter().enumerate() {
+        let (path, name) = (format!("spec.ports[{index}]"), text(port, "name"));
         let (protocol, own) = (text(port, "protocol"), number(port, "port"));
         if name.is_empty() {
             if ports.len() > 1 {
-                problems.required(format!("{path}.name"), "");
+                errors.required(format!("{path}.name"), "");
             }
         } else {
-            all(&format!("{path}.name"), name, names::label(name), problems);
+            invalid_each(&format!("{path}.name"), name, names::label(name), errors);
             if !names.insert(name) {
-                problems.duplicate(format!("{path}.name"), &port["name"]);
+                errors.duplicate(format!("{path}.name"), &port["name"]);
             }
         }
         if !(1..=65_535).contains(&own) {
-            problems.invalid(format!("{path}.port"), &own.into(), OUT_OF_RANGE);
+            errors.invalid(format!("{path}.port"), &own.into(), OUT_OF_RANGE);
         }
         if protocol.is_empty() {
-            problems.required(format!("{path}.protocol"), "");
+            errors.required(format!("{path}.protocol"), "");
         } else {
-            one_of(&format!("{path}.protocol"), protocol, &PROTOCOLS, problems);
+            one_of(&format!("{path}.protocol"), protocol, &PROTOCOLS, errors);
         }
-        target(&port["targetPort"], &format!("{path}.targetPort"), problems);
-        named(port, "appProtocol", &path, names::qualified, problems);
+        validate_target_port(&port["targetPort"], &format!("{path}.targetPort"), errors);
+        optional_name(port, "appProtocol", &path, names::qualified, errors);
         let node = number(port, "nodePort");
         if node != 0 && !(1..=65_535).contains(&node) {
-            problems.invalid(format!("{path}.nodePort"), &port["nodePort"], OUT_OF_RANGE);
+            errors.invalid(format!("{path}.nodePort"), &port["nodePort"], OUT_OF_RANGE);
         }
         if !seen.insert((protocol, own)) {
-            duplicate_shown(&path, &shown(protocol, "Port", own), problems);
+            duplicate_formatted(&path, &format_port(protocol, "Port", own), errors);
         }
         if node != 0 && !held.insert((protocol, node)) {
-            problems.duplicate(format!("{path}.nodePort"), &port["nodePort"]);
+            errors.duplicate(format!("{path}.nodePort"), &port["nodePort"]);
         }
     }
 }
 
 /// A port as Kubernetes prints it, of which all but two members are left out.
-fn shown(protocol: &str, member: &str, port: i64) -> String {
+fn format_port(protocol: &str, member: &str, port: i64) -> String {
     let of = |name: &str| if name == member { port } else { 0 };
     format!(
         "core.ServicePort{{Name:\"\", Protocol:{protocol:?}, AppProtocol:(*string)(nil), Port:{}, \
@@ -185,36 +186,53 @@ fn shown(protocol: &str, member: &str, port: i64) -> String {
     )
 }
 
-fn target(target: &Value, path: &str, problems: &mut FieldErrors) {
+fn validate_target_port(target: &Value, path: &str, errors: &mut FieldErrors) {
     if target.as_i64().is_some_and(|port| !(1..=65_535).contains(&port)) {
-        problems.invalid(path, target, OUT_OF_RANGE);
+        errors.invalid(path, target, OUT_OF_RANGE);
     }
     if let Some(name) = target.as_str() {
         if name.len() > 15 {
-            problems.invalid_text(path, name, "must be no more than 15 characters");
+            errors.invalid_text(path, name, "must be no more than 15 characters");
         }
         if !name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-') {
-            let why = "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)";
-            problems.invalid_text(path, name, why);
+            let detail = "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)";
+            errors.invalid_text(path, name, detail);
         }
     }
 }
 
 /// A node port needs a type that has them. A service whose type changes loses its ports on the way in, so only new ones count.
-pub(crate) fn new_service(spec: &Value, problems: &mut FieldErrors) {
+pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
     if text(spec, "type") != "ClusterIP" {
         return;
     }
-    for (at, _) in items(spec, "ports").iter().enumerate().filter(|(_, port)| number(port, "nodePort") != 0) {
-        problems.forbidden(format!("spec.ports[{at}].nodePort"), "may not be used when `type` is 'ClusterIP'");
+    for (index, _) in items(spec, "ports").iter().enumerate().filter(|(_, port)| number(port, "nodePort") != 0) {
+        errors.forbidden(format!("spec.ports[{index}].nodePort"), "may not be used when `type` is 'ClusterIP'");
     }
 }
 
 /// An address that was given stays. One that is not said is kept.
-pub(crate) fn change(old: &Value, new: &Value, problems: &mut FieldErrors) {
+pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (before, after) = (text(old, "clusterIP"), text(new, "clusterIP"));
     let external = text(old, "type") == "ExternalName" || text(new, "type") == "ExternalName";
     if !external && !before.is_empty() && !after.is_empty() && before != after {
-        problems.invalid_text("spec.clusterIPs[0]", after, "may not change once set");
+        errors.invalid_text("spec.clusterIPs[0]", after, "may not change once set");
+    }
+}
+
+/// What a controller says of where an Ingress or a Service is reached from outside.
+pub(crate) fn validate_load_balancer_status(status: &Value, errors: &mut FieldErrors) {
+    for (index, way) in items(&status["loadBalancer"], "ingress").iter().enumerate() {
+        let path = format!("status.loadBalancer.ingress[{index}]");
+        let (ip, own) = (text(way, "ip"), text(way, "hostname"));
+        if !ip.is_empty() {
+            ip::validate_legacy(ip, &format!("{path}.ip"), errors);
+        }
+        if !own.is_empty() {
+            invalid_each(&format!("{path}.hostname"), own, names::subdomain(own), errors);
+            if ip::parse(own).is_some() {
+                errors.invalid_text(format!("{path}.hostname"), own, "must be a DNS name, not an IP address");
+            }
+        }
     }
 }

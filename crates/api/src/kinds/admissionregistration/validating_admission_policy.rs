@@ -1,0 +1,171 @@
+//! ValidatingAdmissionPolicy: admission checks that are written in CEL.
+use crate::kinds::admissionregistration::webhook_configuration::{
+    FAILURE, MATCH, validate_match_conditions, validate_rule, validate_selectors,
+};
+use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
+use crate::kinds::strategy::Strategy;
+use crate::validation::checks::{child_path, invalid_each, items, one_of, optional_one_of, require_text, text, texts};
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "validatingadmissionpolicies.admissionregistration.k8s.io",
+    default: |_, object| default(object_mut(object, "spec")),
+    validate: |_, object, errors| validate(object, errors),
+    ..Strategy::NONE
+};
+
+const AUDIT_ANNOTATIONS_MAX: usize = 20;
+
+fn default(spec: &mut Value) {
+    set(spec, "failurePolicy", json!("Fail"));
+    if !is_missing(spec, "matchConstraints") {
+        default_match_resources(object_mut(spec, "matchConstraints"));
+    }
+}
+
+/// Which requests a policy is for.
+pub(crate) fn default_match_resources(matched: &mut Value) {
+    set(matched, "matchPolicy", json!("Equivalent"));
+    set(matched, "namespaceSelector", json!({}));
+    set(matched, "objectSelector", json!({}));
+    for list in ["resourceRules", "excludeResourceRules"] {
+        for rule in items_mut(matched, list) {
+            set(rule, "scope", json!("*"));
+        }
+    }
+}
+
+fn validate(value: &Value, errors: &mut FieldErrors) {
+    let (spec, path) = (&value["spec"], "spec");
+    let failure = require_text(spec, "failurePolicy", path, errors);
+    if !failure.is_empty() {
+        one_of("spec.failurePolicy", failure, &FAILURE, errors);
+    }
+    if spec["paramKind"].is_object() {
+        validate_param_kind(&spec["paramKind"], errors);
+    }
+    let constraints = &spec["matchConstraints"];
+    if constraints.is_null() {
+        errors.required("spec.matchConstraints", "");
+    } else {
+        validate_match_resources(constraints, "spec.matchConstraints", errors);
+        if items(constraints, "resourceRules").is_empty() {
+            errors.required("spec.matchConstraints.resourceRules", "");
+        }
+    }
+    validate_match_conditions(spec, path, errors);
+    for (index, variable) in items(spec, "variables").iter().enumerate() {
+        let path = format!("spec.variables[{index}]");
+        let own = text(variable, "name");
+        if own.trim().is_empty() {
+            errors.required(child_path(&path, "name"), "name is not specified");
+        } else if !is_cel_identifier(own) {
+            errors.invalid_text(child_path(&path, "name"), own, "name is not a valid CEL identifier");
+        }
+        if text(variable, "expression").trim().is_empty() {
+            errors.required(child_path(&path, "expression"), "expression is not specified");
+        }
+    }
+    let (checks, notes) = (items(spec, "validations"), items(spec, "auditAnnotations"));
+    if checks.is_empty() && notes.is_empty() {
+        for member in ["validations", "auditAnnotations"] {
+            errors.required(child_path(path, member), "validations or auditAnnotations must contain at least one item");
+        }
+        return;
+    }
+    for (index, check) in checks.iter().enumerate() {
+        validate_validation(check, &format!("spec.validations[{index}]"), errors);
+    }
+    validate_audit_annotations(value, errors);
+}
+
+fn is_cel_identifier(own: &str) -> bool {
+    let mut characters = own.chars();
+    characters.next().is_some_and(|c| c.is_ascii_alphabetic() || c == '_')
+        && characters.all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+fn validate_validation(check: &Value, path: &str, errors: &mut FieldErrors) {
+    if text(check, "expression").trim().is_empty() {
+        errors.required(child_path(path, "expression"), "expression is not specified");
+    }
+    let (message, made) = (text(check, "message"), text(check, "messageExpression"));
+    if !made.is_empty() && made.trim().is_empty() {
+        errors.invalid_text(child_path(path, "messageExpression"), made, "must be non-empty if specified");
+    }
+    if !message.is_empty() && message.trim().is_empty() {
+        errors.invalid_text(child_path(path, "message"), message, "message must be non-empty if specified");
+    } else if message.trim().contains(['\n', '\r']) {
+        errors.invalid_text(child_path(path, "message"), message, "message must not contain line breaks");
+    }
+    let reasons = ["Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized"];
+    optional_one_of(check, "reason", path, &reasons, errors);
+}
+
+fn validate_audit_annotations(value: &Value, errors: &mut FieldErrors) {
+    let (list, field) = (items(&value["spec"], "auditAnnotations"), "spec.auditAnnotations");
+    if list.len() > AUDIT_ANNOTATIONS_MAX {
+        let detail = format!("must not have more than {AUDIT_ANNOTATIONS_MAX} auditAnnotations");
+        errors.invalid(field, &value["spec"]["auditAnnotations"], &detail);
+    }
+    let mut seen = BTreeSet::new();
+    for (index, note) in list.iter().enumerate() {
+        let (path, key) = (format!("{field}[{index}]"), text(note, "key"));
+        let whole = format!("{}/{key}", text(&value["metadata"], "name"));
+        invalid_each(&child_path(&path, "key"), &whole, names::qualified(&whole), errors);
+        if text(note, "valueExpression").trim().is_empty() {
+            errors.required(child_path(&path, "valueExpression"), "valueExpression is not specified");
+        }
+        if !seen.insert(key) {
+            errors.duplicate(child_path(&path, "key"), &note["key"]);
+        }
+    }
+}
+
+fn validate_param_kind(kind: &Value, errors: &mut FieldErrors) {
+    let path = "spec.paramKind";
+    let version = require_text(kind, "apiVersion", path, errors);
+    let field = child_path(path, "apiVersion");
+    match version.split('/').collect::<Vec<_>>()[..] {
+        _ if version.is_empty() => {}
+        [version] => invalid_each(&field, version, names::label_1035(version), errors),
+        [group, version] => {
+            invalid_each(&field, group, names::subdomain(group), errors);
+            invalid_each(&field, version, names::label_1035(version), errors);
+        }
+        _ => errors.invalid_text(field, version, &format!("unexpected GroupVersion string: {version}")),
+    }
+    let own = require_text(kind, "kind", path, errors);
+    if !own.is_empty() {
+        for detail in names::label_1035(&own.to_lowercase()) {
+            let detail = format!("may have mixed case, but should otherwise match: {detail}");
+            errors.invalid_text(child_path(path, "kind"), own, &detail);
+        }
+    }
+}
+
+/// Which requests a policy or a binding is for.
+pub(crate) fn validate_match_resources(matched: &Value, path: &str, errors: &mut FieldErrors) {
+    let policy = require_text(matched, "matchPolicy", path, errors);
+    if !policy.is_empty() {
+        one_of(&child_path(path, "matchPolicy"), policy, &MATCH, errors);
+    }
+    validate_selectors(matched, path, errors);
+    for list in ["resourceRules", "excludeResourceRules"] {
+        for (index, rule) in items(matched, list).iter().enumerate() {
+            let path = format!("{path}.{list}[{index}]");
+            let mut seen = BTreeSet::new();
+            for (index, own) in texts(rule, "resourceNames").into_iter().enumerate() {
+                let path = format!("{path}.resourceNames[{index}]");
+                invalid_each(&path, own, names::path_segment(own), errors);
+                if !seen.insert(own) {
+                    errors.duplicate(path, &own.into());
+                }
+            }
+            validate_rule(rule, &path, errors);
+        }
+    }
+}

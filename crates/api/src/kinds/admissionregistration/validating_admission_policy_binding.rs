@@ -1,0 +1,76 @@
+//! ValidatingAdmissionPolicyBinding: applies a policy, with parameters, to a set of resources.
+use crate::kinds::admissionregistration::validating_admission_policy::{
+    default_match_resources, validate_match_resources,
+};
+use crate::kinds::defaults::{is_missing, object_mut, set};
+use crate::kinds::strategy::Strategy;
+use crate::validation::checks::{child_path, invalid_each, one_of, require_name, require_text, text, texts};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{labels, names};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "validatingadmissionpolicybindings.admissionregistration.k8s.io",
+    default: |_, object| default(object_mut(object, "spec")),
+    validate: |_, object, errors| validate(&object["spec"], errors),
+    ..Strategy::NONE
+};
+
+fn default(spec: &mut Value) {
+    if !is_missing(spec, "matchResources") {
+        default_match_resources(object_mut(spec, "matchResources"));
+    }
+    if !is_missing(spec, "paramRef") {
+        set(object_mut(spec, "paramRef"), "parameterNotFoundAction", json!("Deny"));
+    }
+}
+
+fn validate(spec: &Value, errors: &mut FieldErrors) {
+    require_name(spec, "policyName", "spec", names::subdomain, errors);
+    if spec["paramRef"].is_object() {
+        validate_param_ref(&spec["paramRef"], errors);
+    }
+    if spec["matchResources"].is_object() {
+        // Kubernetes spells its path so.
+        validate_match_resources(&spec["matchResources"], "spec.matchResouces", errors);
+    }
+    let (field, actions) = ("spec.validationActions", texts(spec, "validationActions"));
+    let mut seen = BTreeSet::new();
+    for (index, action) in actions.iter().enumerate() {
+        one_of(&format!("{field}[{index}]"), action, &["Audit", "Deny", "Warn"], errors);
+        if !seen.insert(*action) {
+            errors.duplicate(format!("{field}[{index}]"), &(*action).into());
+        }
+    }
+    if seen.contains("Deny") && seen.contains("Warn") {
+        let detail = "must not contain both Deny and Warn (repeating the same validation failure information in the API \
+                   response and headers serves no purpose)";
+        errors.invalid(field, &spec["validationActions"], detail);
+    }
+    if seen.is_empty() {
+        errors.required(field, "at least one validation action is required");
+    }
+}
+
+fn validate_param_ref(parameters: &Value, errors: &mut FieldErrors) {
+    let (path, own) = ("spec.paramRef", text(parameters, "name"));
+    let both = !own.is_empty() && parameters["selector"].is_object();
+    if !own.is_empty() {
+        invalid_each(&child_path(path, "name"), own, names::path_segment(own), errors);
+    }
+    if parameters["selector"].is_object() {
+        labels::validate_selector(&parameters["selector"], &child_path(path, "selector"), errors);
+    } else if own.is_empty() {
+        errors.required(path, "one of name or selector must be specified");
+    }
+    if both {
+        for member in ["name", "selector"] {
+            errors.forbidden(child_path(path, member), "name and selector are mutually exclusive");
+        }
+    }
+    let action = require_text(parameters, "parameterNotFoundAction", path, errors);
+    if !action.is_empty() {
+        one_of(&child_path(path, "parameterNotFoundAction"), action, &["Deny", "Allow"], errors);
+    }
+}

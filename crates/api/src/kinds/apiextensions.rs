@@ -1,2 +1,0 @@
-//! Kinds of the API group `apiextensions`.
-pub mod custom_resource_definition;

@@ -1,0 +1,86 @@
+//! APIService: names the server that serves a group and version.
+use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::strategy::Strategy;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{child_path, invalid_each, number, require_text, text, validate_port_number};
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
+use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "apiservices.apiregistration.k8s.io",
+    default: |_, object| default(object_mut(object, "spec")),
+    validate_name: |_, name| names::path_segment(name),
+    validate: |_, object, errors| validate(object, errors),
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Service", "The service that answers for it.", |object, _| {
+        cells::text_or(&object["spec"]["service"]["name"], "Local")
+    }),
+    Column::text("Available", "How many pods have been ready for long enough, or whether it answers.", |object, _| {
+        available_cell(object)
+    }),
+    Column::AGE,
+];
+
+fn default(spec: &mut Value) {
+    if spec["service"].is_object() {
+        set(object_mut(spec, "service"), "port", json!(443));
+    }
+}
+
+/// An APIService: which server answers for a group and version.
+fn validate(value: &Value, errors: &mut FieldErrors) {
+    let spec = &value["spec"];
+    let (group, version) = (text(spec, "group"), text(spec, "version"));
+    let (own, wanted) = (text(&value["metadata"], "name"), format!("{version}.{group}"));
+    if !own.is_empty() && own != wanted {
+        let detail = format!("must be `spec.version+\".\"+spec.group`: {wanted:?}");
+        errors.invalid_text("metadata.name", own, &detail);
+    }
+    if group.is_empty() && version != "v1" {
+        errors.required("spec.group", "only v1 may have an empty group and it better be legacy kube");
+    }
+    if !group.is_empty() {
+        invalid_each("spec.group", group, names::subdomain(group), errors);
+    }
+    invalid_each("spec.version", version, names::label_1035(version), errors);
+    for (member, max) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
+        let priority = number(spec, member);
+        if !(1..=max).contains(&priority) {
+            let detail = format!("must be positive and less than {max}");
+            errors.invalid(child_path("spec", member), &priority.into(), &detail);
+        }
+    }
+    let bundle = text(spec, "caBundle");
+    let service = &spec["service"];
+    if !service.is_object() {
+        if !bundle.is_empty() {
+            errors.invalid_text("spec.caBundle", bundle, "local APIServices may not have a caBundle");
+        }
+        if spec["insecureSkipTLSVerify"] == true {
+            let detail = "local APIServices may not have insecureSkipTLSVerify";
+            errors.invalid("spec.insecureSkipTLSVerify", &true.into(), detail);
+        }
+        return;
+    }
+    require_text(service, "namespace", "spec.service", errors);
+    require_text(service, "name", "spec.service", errors);
+    if service["port"].is_number() {
+        validate_port_number(&service["port"], "spec.service.port", errors);
+    }
+    if spec["insecureSkipTLSVerify"] == true && !bundle.is_empty() {
+        errors.invalid("spec.insecureSkipTLSVerify", &true.into(), "may not be true if caBundle is present");
+    }
+}
+
+fn available_cell(service: &Value) -> String {
+    cells::condition(service, "Available")
+        .and_then(|condition| cells::scalar(&condition["status"]))
+        .unwrap_or_else(|| "Unknown".into())
+}

@@ -1,0 +1,111 @@
+//! DaemonSet: runs one pod on each selected node.
+use crate::kinds::apps::workload;
+use crate::kinds::core::pod;
+use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{not_negative, number, one_of, text};
+use crate::validation::errors::FieldErrors;
+use crate::validation::labels;
+use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "daemonsets.apps",
+    default: |_, object| default(object_mut(object, "spec")),
+    default_status: |_| default_status(),
+    validate: |_, object, errors| validate(&object["spec"], errors),
+    validate_update: |_, old, new, errors| workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, old, new, errors| validate_status(&old["status"], &new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    columns: COLUMNS,
+    pod_template: Some("spec.template"),
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::integer("Desired", "How many pods there should be.", |object| {
+        number(&object["status"], "desiredNumberScheduled")
+    }),
+    Column::integer("Current", "How many pods there are.", |object| {
+        number(&object["status"], "currentNumberScheduled")
+    }),
+    Column::integer("Ready", "How many are ready.", |object| number(&object["status"], "numberReady")),
+    Column::integer("Up-to-date", "How many pods are of the newest template.", |object| {
+        number(&object["status"], "updatedNumberScheduled")
+    }),
+    Column::integer("Available", "How many pods have been ready for long enough, or whether it answers.", |object| {
+        number(&object["status"], "numberAvailable")
+    }),
+    Column::text("Node Selector", "The labels of the nodes that it is for.", |object, _| {
+        cells::pairs(&object["spec"]["template"]["spec"]["nodeSelector"])
+    }),
+    Column::AGE,
+    workload::CONTAINERS_COLUMN,
+    workload::IMAGES_COLUMN,
+    workload::SELECTOR_COLUMN,
+];
+
+fn default(spec: &mut Value) {
+    set(spec, "revisionHistoryLimit", json!(10));
+    let strategy = object_mut(spec, "updateStrategy");
+    set(strategy, "type", json!("RollingUpdate"));
+    if strategy["type"] == "RollingUpdate" {
+        let rolling = object_mut(strategy, "rollingUpdate");
+        set(rolling, "maxUnavailable", json!(1));
+        set(rolling, "maxSurge", json!(0));
+    }
+    pod::defaults::default_template(object_mut(spec, "template"));
+}
+
+fn default_status() -> Value {
+    json!({"currentNumberScheduled": 0, "desiredNumberScheduled": 0, "numberMisscheduled": 0, "numberReady": 0})
+}
+
+fn validate(spec: &Value, errors: &mut FieldErrors) {
+    let selector = labels::validate_workload_selector(spec, "daemonset", errors);
+    workload::validate_template(spec, selector.as_ref(), "DaemonSet", errors);
+    let strategy = &spec["updateStrategy"];
+    match text(strategy, "type") {
+        "RollingUpdate" => {
+            validate_rolling_update(&strategy["rollingUpdate"], "spec.updateStrategy.rollingUpdate", errors)
+        }
+        other => one_of("spec.updateStrategy.type", other, &["RollingUpdate", "OnDelete"], errors),
+    }
+    not_negative(spec, "spec", &["minReadySeconds", "revisionHistoryLimit"], errors);
+}
+
+/// A node has either too few of a DaemonSet's pods for a while or too many.
+fn validate_rolling_update(rolling: &Value, path: &str, errors: &mut FieldErrors) {
+    let steps = workload::validate_rolling_limits(rolling, path, errors);
+    for member in ["maxUnavailable", "maxSurge"] {
+        workload::validate_at_most_100_percent(&rolling[member], &format!("{path}.{member}"), errors);
+    }
+    match steps {
+        [true, true] => errors.required(format!("{path}.maxUnavailable"), "cannot be 0 when maxSurge is 0"),
+        [false, false] => {
+            let detail = "may not be set when maxUnavailable is non-zero";
+            errors.invalid(format!("{path}.maxSurge"), &rolling["maxSurge"], detail);
+        }
+        _ => {}
+    }
+}
+
+fn validate_status(old: &Value, status: &Value, errors: &mut FieldErrors) {
+    let counts = [
+        "currentNumberScheduled",
+        "numberMisscheduled",
+        "desiredNumberScheduled",
+        "numberReady",
+        "observedGeneration",
+        "updatedNumberScheduled",
+        "numberAvailable",
+        "numberUnavailable",
+        "collisionCount",
+    ];
+    not_negative(status, "status", &counts, errors);
+    workload::validate_collision_count(old, status, errors);
+}

@@ -1,0 +1,148 @@
+//! StatefulSet: runs pods that have stable names and their own volume claims.
+use crate::kinds::apps::workload;
+use crate::kinds::core::pod;
+use crate::kinds::defaults::{items_mut, object_mut, set};
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::table::column::Column;
+use crate::validation::checks::{not_negative, one_of, text};
+use crate::validation::errors::FieldErrors;
+use crate::validation::labels;
+use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "statefulsets.apps",
+    default: |_, object| default(object_mut(object, "spec")),
+    default_status: |_| json!({"availableReplicas": 0, "replicas": 0}),
+    validate: |_, object, errors| validate(&object["spec"], errors),
+    validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, old, new, errors| validate_status(&old["status"], &new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    columns: COLUMNS,
+    pod_template: Some("spec.template"),
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Ready", "How many are ready.", |object, _| workload::ready_cell(object)),
+    Column::AGE,
+    workload::CONTAINERS_COLUMN,
+    workload::IMAGES_COLUMN,
+];
+
+const MUTABLE_FIELDS: [&str; 7] = [
+    "replicas",
+    "ordinals",
+    "template",
+    "updateStrategy",
+    "revisionHistoryLimit",
+    "persistentVolumeClaimRetentionPolicy",
+    "minReadySeconds",
+];
+
+fn default(spec: &mut Value) {
+    set(spec, "podManagementPolicy", json!("OrderedReady"));
+    set(spec, "replicas", json!(1));
+    set(spec, "revisionHistoryLimit", json!(10));
+    let strategy = object_mut(spec, "updateStrategy");
+    set(strategy, "type", json!("RollingUpdate"));
+    if strategy["type"] == "RollingUpdate" {
+        set(object_mut(strategy, "rollingUpdate"), "partition", json!(0));
+    }
+    let retention = object_mut(spec, "persistentVolumeClaimRetentionPolicy");
+    set(retention, "whenDeleted", json!("Retain"));
+    set(retention, "whenScaled", json!("Retain"));
+    for claim in items_mut(spec, "volumeClaimTemplates") {
+        set(claim, "apiVersion", json!("v1"));
+        set(claim, "kind", json!("PersistentVolumeClaim"));
+        set(object_mut(claim, "spec"), "volumeMode", json!("Filesystem"));
+        set(object_mut(claim, "status"), "phase", json!("Pending"));
+    }
+    pod::defaults::default_template(object_mut(spec, "template"));
+}
+
+fn validate(spec: &Value, errors: &mut FieldErrors) {
+    let policy = text(spec, "podManagementPolicy");
+    if !matches!(policy, "OrderedReady" | "Parallel") {
+        errors.invalid_text("spec.podManagementPolicy", policy, "must be 'OrderedReady' or 'Parallel'");
+    }
+    let strategy = &spec["updateStrategy"];
+    match text(strategy, "type") {
+        "RollingUpdate" => {
+            let path = "spec.updateStrategy.rollingUpdate";
+            let (rolling, field) = (&strategy["rollingUpdate"], format!("{path}.maxUnavailable"));
+            not_negative(rolling, path, &["partition"], errors);
+            let max = &rolling["maxUnavailable"];
+            workload::validate_int_or_percent(max, &field, errors);
+            if !max.is_null() && workload::is_zero(max) {
+                errors.invalid(field.as_str(), max, "cannot be 0");
+            }
+            workload::validate_at_most_100_percent(max, &field, errors);
+        }
+        "OnDelete" => {
+            if !strategy["rollingUpdate"].is_null() {
+                let detail = "only allowed for updateStrategy 'RollingUpdate'";
+                errors.invalid("spec.updateStrategy.rollingUpdate", &strategy["rollingUpdate"], detail);
+            }
+        }
+        other => errors.invalid_text("spec.updateStrategy", other, "must be 'RollingUpdate' or 'OnDelete'"),
+    }
+    for member in ["whenDeleted", "whenScaled"] {
+        let policy = text(&spec["persistentVolumeClaimRetentionPolicy"], member);
+        if !policy.is_empty() {
+            let path = format!("spec.persistentVolumeClaimRetentionPolicy.{member}");
+            one_of(&path, policy, &["Retain", "Delete"], errors);
+        }
+    }
+    not_negative(spec, "spec", &["replicas", "minReadySeconds"], errors);
+    not_negative(&spec["ordinals"], "spec.ordinals", &["start"], errors);
+    let selector = labels::validate_workload_selector(spec, "statefulset", errors);
+    // Its pods' mounts may name claims that are not among the volumes, so Kubernetes looks at no more of the template.
+    workload::validate_template_labels(spec, selector.as_ref(), errors);
+    let meta = &spec["template"]["metadata"];
+    labels::validate(meta, "labels", "spec.template.labels", errors);
+    labels::validate_annotations(meta, "spec.template.annotations", errors);
+    workload::validate_long_running(spec, "StatefulSet", errors);
+}
+
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let kept = |spec: &Value| {
+        let mut spec = spec.clone();
+        if let Some(members) = spec.as_object_mut() {
+            members.retain(|name, value| !MUTABLE_FIELDS.contains(&name.as_str()) && !value.is_null());
+            let claims = members.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut);
+            for claim in claims.into_iter().flatten().filter_map(Value::as_object_mut) {
+                claim.remove("status");
+            }
+        }
+        spec
+    };
+    if kept(old) != kept(new) {
+        errors.forbidden(
+            "spec",
+            "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', \
+             'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden",
+        );
+    }
+}
+
+fn validate_status(old: &Value, status: &Value, errors: &mut FieldErrors) {
+    let counts = [
+        "replicas",
+        "readyReplicas",
+        "currentReplicas",
+        "updatedReplicas",
+        "availableReplicas",
+        "observedGeneration",
+        "collisionCount",
+    ];
+    not_negative(status, "status", &counts, errors);
+    for part in ["readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas"] {
+        workload::validate_not_above(status, part, "replicas", workload::ABOVE_REPLICAS, errors);
+    }
+    let detail = "cannot be greater than status.readyReplicas";
+    workload::validate_not_above(status, "availableReplicas", "readyReplicas", detail, errors);
+    workload::validate_collision_count(old, status, errors);
+}

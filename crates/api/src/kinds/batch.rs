@@ -1,3 +1,0 @@
-//! Kinds of the API group `batch`.
-pub mod cron_job;
-pub(crate) mod job;

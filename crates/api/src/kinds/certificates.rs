@@ -1,2 +1,0 @@
-//! Kinds of the API group `certificates`.
-pub(crate) mod certificate_signing_request;

@@ -1,0 +1,70 @@
+//! ConfigMap: configuration data for pods.
+use crate::kinds::strategy::{QuotaEvaluator, Strategy};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{invalid_each, members};
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
+use serde_json::Value;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "configmaps",
+    validate: |_, object, errors| validate(object, errors),
+    validate_update: |_, old, new, errors| validate_update(old, new, errors),
+    columns: COLUMNS,
+    quota: QuotaEvaluator::CountWithAlias,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::count("Data", "How many entries it has.", |object| {
+        cells::count(&object["data"]) + cells::count(&object["binaryData"])
+    }),
+    Column::AGE,
+];
+
+const MARKED_IMMUTABLE: &str = "field is immutable when `immutable` is set";
+/// Bytes of all values of one ConfigMap or Secret.
+pub(crate) const DATA_BYTES_MAX: usize = 1024 * 1024;
+
+fn validate(value: &Value, errors: &mut FieldErrors) {
+    let mut bytes = 0;
+    for (key, data) in members(value, "data") {
+        let path = format!("data[{key}]");
+        invalid_each(&path, key, names::config_key(key), errors);
+        if value["binaryData"].get(key).is_some() {
+            errors.invalid_text(path, key, "duplicate of key present in binaryData");
+        }
+        bytes += data.as_str().map_or(0, str::len);
+    }
+    for (key, data) in members(value, "binaryData") {
+        invalid_each(&format!("binaryData[{key}]"), key, names::config_key(key), errors);
+        bytes += decoded_len(data);
+    }
+    if bytes > DATA_BYTES_MAX {
+        errors.too_long("[]", DATA_BYTES_MAX);
+    }
+}
+
+/// Bytes of a value that is written in base64.
+pub(crate) fn decoded_len(data: &Value) -> usize {
+    let text = data.as_str().unwrap_or_default();
+    text.len() / 4 * 3 - text.bytes().rev().take_while(|byte| *byte == b'=').count().min(text.len() / 4 * 3)
+}
+
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    validate_immutable_data(old, new, &["data", "binaryData"], errors);
+}
+
+pub(crate) fn validate_immutable_data(old: &Value, new: &Value, members: &[&str], errors: &mut FieldErrors) {
+    if old["immutable"] != true {
+        return;
+    }
+    if new["immutable"] != true {
+        errors.forbidden("immutable", MARKED_IMMUTABLE);
+    }
+    for member in members.iter().filter(|member| old[**member] != new[**member]) {
+        errors.forbidden(*member, MARKED_IMMUTABLE);
+    }
+}

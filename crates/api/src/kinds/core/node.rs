@@ -1,0 +1,169 @@
+//! Node: a machine that runs pods.
+use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::selectable_fields::{SelectableField, scalar_or};
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::quantity;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{invalid_each, items, one_of, text, texts};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{ip, names, resources};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "nodes",
+    default: |_, object| default(object),
+    default_status: |_| default_status(),
+    validate: |_, object, errors| validate(&object["spec"], errors),
+    validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    selectable_fields: &[SelectableField::computed("spec.unschedulable", |node| {
+        scalar_or(&node["spec"]["unschedulable"], "false")
+    })],
+    amounts: |node| in_thousandths(&node["status"]["allocatable"]),
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Status", "What state it is in.", |object, _| status_cell(object)),
+    Column::text("Roles", "What the node is for, by its labels.", |object, _| roles_cell(object)),
+    Column::AGE,
+    Column::text("Version", "The version of the node's agent.", |object, _| {
+        cells::text_or(&object["status"]["nodeInfo"]["kubeletVersion"], "")
+    }),
+    Column::text("Internal-IP", "The address of the node within the cluster.", |object, _| {
+        address_cell(object, "InternalIP")
+    })
+    .wide(),
+    Column::text("External-IP", "The address at which it is reached from outside.", |object, _| {
+        address_cell(object, "ExternalIP")
+    })
+    .wide(),
+    Column::text("OS-Image", "The operating system of the node.", |object, _| {
+        cells::text_or(&object["status"]["nodeInfo"]["osImage"], "<unknown>")
+    })
+    .wide(),
+    Column::text("Kernel-Version", "The kernel of the node.", |object, _| {
+        cells::text_or(&object["status"]["nodeInfo"]["kernelVersion"], "<unknown>")
+    })
+    .wide(),
+    Column::text("Container-Runtime", "What runs containers on the node.", |object, _| {
+        cells::text_or(&object["status"]["nodeInfo"]["containerRuntimeVersion"], "<unknown>")
+    })
+    .wide(),
+];
+
+fn default(value: &mut Value) {
+    let capacity = value["status"]["capacity"].clone();
+    if capacity.is_object() {
+        set(object_mut(value, "status"), "allocatable", capacity);
+    }
+}
+
+fn default_status() -> Value {
+    json!({"daemonEndpoints": {"kubeletEndpoint": {"Port": 0}}, "nodeInfo": {
+        "architecture": "", "bootID": "", "containerRuntimeVersion": "", "kernelVersion": "", "kubeProxyVersion": "",
+        "kubeletVersion": "", "machineID": "", "operatingSystem": "", "osImage": "", "systemUUID": ""}})
+}
+
+fn validate(spec: &Value, errors: &mut FieldErrors) {
+    let ranges = texts(spec, "podCIDRs");
+    for (index, range) in ranges.iter().enumerate() {
+        if ip::parse_cidr(range).is_none() {
+            errors.invalid_text(format!("spec.podCIDRs[{index}]"), range, ip::INVALID_CIDR);
+        }
+    }
+    if ranges.len() > 2 {
+        let detail = "may specify no more than one CIDR for each IP family";
+        errors.invalid("spec.podCIDRs", &spec["podCIDRs"], detail);
+    }
+    let mut seen = BTreeSet::new();
+    for (at, taint) in items(spec, "taints").iter().enumerate() {
+        let path = format!("spec.taints[{at}]");
+        let (key, value, effect) = (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
+        invalid_each(&format!("{path}.key"), key, names::qualified(key), errors);
+        invalid_each(&format!("{path}.value"), value, names::label_value(value), errors);
+        if effect.is_empty() {
+            errors.required(format!("{path}.effect"), "");
+        } else {
+            let known = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
+            one_of(&format!("{path}.effect"), effect, &known, errors);
+        }
+        if !seen.insert((key, effect)) {
+            errors.duplicate(path, taint);
+        }
+    }
+}
+
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let kept = |member: &str| {
+        let before = &old[member];
+        before.is_null() || before == "" || *before == new[member]
+    };
+    if !kept("podCIDR") || !kept("podCIDRs") {
+        errors.forbidden("spec.podCIDRs", "node updates may not change podCIDR except from \"\" to valid");
+    }
+    if !kept("providerID") {
+        errors.forbidden("spec.providerID", "node updates may not change providerID except from \"\" to valid");
+    }
+}
+
+fn validate_status(status: &Value, errors: &mut FieldErrors) {
+    let mut seen: Vec<&Value> = Vec::new();
+    for (index, own) in items(status, "addresses").iter().enumerate() {
+        if seen.contains(&own) {
+            errors.duplicate(format!("status.addresses[{index}]"), own);
+        }
+        seen.push(own);
+    }
+    for list in ["capacity", "allocatable"] {
+        for (own, amount) in status[list].as_object().into_iter().flatten() {
+            let path = format!("status.{list}.{own}");
+            resources::validate_quantity(own, amount, &path, errors);
+        }
+    }
+}
+
+/// Converts a ResourceList to thousandths by resource name.
+fn in_thousandths(list: &Value) -> Vec<(Box<str>, i64)> {
+    let members = list.as_object().into_iter().flatten();
+    members.map(|(name, amount)| (name.as_str().into(), parse_thousandths(amount))).collect()
+}
+
+fn parse_thousandths(amount: &Value) -> i64 {
+    match amount {
+        Value::String(text) => quantity::thousandths(text),
+        Value::Number(number) => quantity::thousandths(&number.to_string()),
+        _ => 0,
+    }
+}
+
+fn status_cell(node: &Value) -> String {
+    let ready = match cells::condition(node, "Ready").map(|condition| condition["status"] == "True") {
+        Some(true) => "Ready",
+        Some(false) => "NotReady",
+        None => "Unknown",
+    };
+    if node["spec"]["unschedulable"] == true { format!("{ready},SchedulingDisabled") } else { ready.into() }
+}
+
+fn roles_cell(node: &Value) -> String {
+    let labels = node["metadata"]["labels"].as_object().into_iter().flatten();
+    let role = |(key, value): (&String, &Value)| match key.strip_prefix("node-role.kubernetes.io/") {
+        Some(role) => Some(role.to_owned()).filter(|role| !role.is_empty()),
+        None if key == "kubernetes.io/role" => cells::scalar(value),
+        None => None,
+    };
+    cells::join(labels.filter_map(role), "<none>")
+}
+
+fn address_cell(node: &Value, address_type: &str) -> String {
+    let address = items(&node["status"], "addresses").iter().find(|address| address["type"] == address_type);
+    address.and_then(|address| cells::scalar(&address["address"])).unwrap_or_else(|| "<none>".into())
+}

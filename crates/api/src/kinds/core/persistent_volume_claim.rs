@@ -1,0 +1,193 @@
+//! PersistentVolumeClaim: a request for storage.
+use crate::kinds::core::pod::resources::amounts;
+use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
+use crate::quantity::{Amounts, Quantity, thousandths};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{child_path, immutable, items, one_of, optional_name, require_text, text};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{labels, names, resources};
+use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: RESOURCE,
+    default: |_, object| default(object_mut(object, "spec")),
+    default_status: |_| json!({"phase": "Pending"}),
+    validate: |_, object, errors| validate(&object["spec"], errors),
+    validate_update: |_, old, new, errors| validate_update(old, new, errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    columns: COLUMNS,
+    quota: QuotaEvaluator::Usage {
+        tracks: |name| matches!(name, RESOURCE | "requests.storage") || name.contains(STORAGE_CLASS_SUFFIX),
+        usage: quota_usage,
+    },
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Status", "What state it is in.", |object, _| phase_cell(object)),
+    Column::text("Volume", "The volume that it is bound to.", |object, _| {
+        cells::text_or(&object["spec"]["volumeName"], "")
+    }),
+    Column::text("Capacity", "How much it holds.", |object, _| {
+        cells::text_or(&object["status"]["capacity"]["storage"], "")
+    }),
+    Column::text("Access Modes", "Ways in which the volume may be mounted.", |object, _| {
+        access_modes_cell(&object["status"]["accessModes"])
+    }),
+    Column::text("StorageClass", "The class of its storage.", |object, _| {
+        cells::text_or(&object["spec"]["storageClassName"], "")
+    }),
+    Column::text(
+        "VolumeAttributesClass",
+        "The class of attributes that its volume can change between.",
+        |object, _| cells::text_or(&object["spec"]["volumeAttributesClassName"], "<unset>"),
+    ),
+    Column::AGE,
+    Column::text("VolumeMode", "Whether it holds files or is a bare device.", |object, _| {
+        cells::text_or(&object["spec"]["volumeMode"], "<unset>")
+    })
+    .wide(),
+];
+
+const ACCESS_MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
+const RESOURCE: &str = "persistentvolumeclaims";
+/// Follows the name of a StorageClass in a quota's resource name.
+const STORAGE_CLASS_SUFFIX: &str = ".storageclass.storage.k8s.io/";
+
+fn default(spec: &mut Value) {
+    set(spec, "volumeMode", json!("Filesystem"));
+}
+
+fn validate(spec: &Value, errors: &mut FieldErrors) {
+    validate_access_modes(spec, "at least 1 access mode is required", errors);
+    if !spec["selector"].is_null() {
+        labels::validate_selector(&spec["selector"], "spec.selector", errors);
+    }
+    match spec["resources"]["requests"]["storage"].as_str() {
+        None => errors.required("spec.resources[storage]", ""),
+        Some(amount) => validate_positive_quantity(amount, "spec.resources[storage]", errors),
+    }
+    optional_name(spec, "storageClassName", "spec", names::subdomain, errors);
+    optional_name(spec, "volumeAttributesClassName", "spec", names::subdomain, errors);
+    validate_volume_mode(spec, errors);
+    for source in ["dataSource", "dataSourceRef"].into_iter().filter(|source| spec[*source].is_object()) {
+        let (own, path) = (&spec[source], child_path("spec", source));
+        require_text(own, "name", &path, errors);
+        require_text(own, "kind", &path, errors);
+        let group = text(own, "apiGroup");
+        if group.is_empty() && text(own, "kind") != "PersistentVolumeClaim" {
+            let detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
+            errors.invalid_text(path, text(own, "kind"), detail);
+        }
+    }
+}
+
+pub(crate) fn validate_access_modes(spec: &Value, detail: &str, errors: &mut FieldErrors) {
+    let modes = items(spec, "accessModes");
+    if modes.is_empty() {
+        errors.required("spec.accessModes", detail);
+    }
+    for mode in modes {
+        one_of("spec.accessModes", mode.as_str().unwrap_or_default(), &ACCESS_MODES, errors);
+    }
+    if modes.len() > 1 && modes.iter().any(|mode| mode == "ReadWriteOncePod") {
+        errors.forbidden("spec.accessModes", "may not use ReadWriteOncePod with other access modes");
+    }
+}
+
+pub(crate) fn validate_positive_quantity(amount: &str, path: &str, errors: &mut FieldErrors) {
+    let negative = Quantity::parse(amount).is_ok_and(|amount| amount.is_negative());
+    if negative || thousandths(amount) == 0 {
+        errors.invalid_text(path, amount, "must be greater than zero");
+    }
+}
+
+pub(crate) fn validate_volume_mode(spec: &Value, errors: &mut FieldErrors) {
+    let mode = text(spec, "volumeMode");
+    if !mode.is_empty() {
+        one_of("spec.volumeMode", mode, &["Block", "Filesystem"], errors);
+    }
+}
+
+/// A claim stays as it is, but for what a bound one asks for, its attributes, and the volume and class it is given once.
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let (before, after) = (&old["spec"], &new["spec"]);
+    let bound = text(&new["status"], "phase") == "Bound";
+    let kept = |spec: &Value| {
+        let mut spec = spec.clone();
+        if let Some(members) = spec.as_object_mut() {
+            members.retain(|name, value| {
+                let given =
+                    matches!(name.as_str(), "volumeName" | "storageClassName") && is_unset(&before[name.as_str()]);
+                !matches!(name.as_str(), "volumeAttributesClassName" | "dataSource" | "dataSourceRef")
+                    && !given
+                    && !value.is_null()
+            });
+        }
+        if bound && let Some(requests) = spec.pointer_mut("/resources/requests").and_then(Value::as_object_mut) {
+            requests.remove("storage");
+        }
+        spec
+    };
+    if kept(before) != kept(after) {
+        let detail =
+            "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
+        errors.forbidden("spec", detail);
+    }
+    let asked = |spec: &Value| spec["resources"]["requests"]["storage"].as_str().map_or(0, thousandths);
+    let held = old["status"]["capacity"]["storage"].as_str().map_or(0, thousandths);
+    if asked(after) < asked(before) && asked(after) <= held {
+        let field = "spec.resources.requests.storage";
+        errors.forbidden(field, "field can not be less than status.capacity");
+    }
+    immutable(&before["volumeMode"], &after["volumeMode"], "volumeMode", errors);
+}
+
+fn is_unset(value: &Value) -> bool {
+    value.is_null() || value == ""
+}
+
+fn validate_status(status: &Value, errors: &mut FieldErrors) {
+    for (own, amount) in status["capacity"].as_object().into_iter().flatten() {
+        resources::validate_quantity(own, amount, &format!("status.capacity[{own}]"), errors);
+    }
+    for (own, amount) in status["allocatedResources"].as_object().into_iter().flatten() {
+        resources::validate_quantity(own, amount, &format!("status.allocatedResources[{own}]"), errors);
+    }
+}
+
+fn quota_usage(value: &Value, total: &mut Amounts) {
+    total.insert(RESOURCE.into(), Quantity::of(1));
+    let class = value["spec"]["storageClassName"].as_str().unwrap_or_default();
+    let storage = amounts(&value["spec"]["resources"]["requests"]).get("storage").copied();
+    total.extend(storage.map(|storage| ("requests.storage".to_owned(), storage)));
+    if !class.is_empty() {
+        total.insert(format!("{class}{STORAGE_CLASS_SUFFIX}{RESOURCE}"), Quantity::of(1));
+        total.extend(storage.map(|storage| (format!("{class}{STORAGE_CLASS_SUFFIX}requests.storage"), storage)));
+    }
+}
+
+pub(crate) fn phase_cell(object: &Value) -> String {
+    let deleting = !object["metadata"]["deletionTimestamp"].is_null();
+    if deleting { "Terminating" } else { text(&object["status"], "phase") }.into()
+}
+
+pub(crate) fn access_modes_cell(modes: &Value) -> String {
+    cells::join(cells::list(modes).iter().filter_map(Value::as_str).map(abbreviate_access_mode), "")
+}
+
+fn abbreviate_access_mode(mode: &str) -> &str {
+    match mode {
+        "ReadWriteOnce" => "RWO",
+        "ReadOnlyMany" => "ROX",
+        "ReadWriteMany" => "RWX",
+        "ReadWriteOncePod" => "RWOP",
+        other => other,
+    }
+}

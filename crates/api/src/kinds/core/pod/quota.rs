@@ -1,0 +1,66 @@
+//! The usage of a pod under a ResourceQuota (Kubernetes: `pkg/quota/v1/evaluator/core/pods.go`).
+use crate::kinds::core::pod::resources;
+use crate::kinds::core::pod::resources::{amounts, limited, requested};
+use crate::quantity::{Amounts, Quantity};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// If a quota limits one of these resources, every container must specify it.
+const REQUIRED_RESOURCES: [&str; 6] =
+    ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
+
+/// A finished pod uses nothing.
+pub(crate) fn usage(value: &Value, total: &mut Amounts) {
+    if matches!(value["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
+        return;
+    }
+    total.insert("pods".into(), Quantity::of(1));
+    let (spec, overhead) = (&value["spec"], amounts(&value["spec"]["overhead"]));
+    let mut requests = resources::requests(spec);
+    resources::add(&mut requests, &overhead);
+    for (name, amount) in requests {
+        let plain = matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") || name.starts_with("hugepages-");
+        if plain || name.contains('/') {
+            total.insert(format!("requests.{name}"), amount);
+        }
+        if plain {
+            total.insert(name, amount);
+        }
+    }
+    let mut limits = resources::limits(spec);
+    let of_limited = overhead.into_iter().filter(|(name, _)| limits.contains_key(name)).collect();
+    resources::add(&mut limits, &of_limited);
+    for (name, amount) in limits {
+        if matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") {
+            total.insert(format!("limits.{name}"), amount);
+        }
+    }
+}
+
+/// Lists the required resources that containers omit: `limits.cpu for: a,b; memory for: a`. The text is empty if none
+/// is omitted or if the pod has pod-level resources.
+pub(crate) fn missing_resources(hard: &Amounts, pod: &Value) -> String {
+    if resources::has_pod_level(&pod["spec"]) {
+        return String::new();
+    }
+    let wanted: Vec<&str> = REQUIRED_RESOURCES.into_iter().filter(|name| hard.contains_key(*name)).collect();
+    let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for member in ["containers", "initContainers"] {
+        for container in pod["spec"][member].as_array().into_iter().flatten() {
+            let (requests, limits) = (requested(container), limited(container));
+            for name in &wanted {
+                let specified = match name.strip_prefix("limits.") {
+                    Some(name) => limits.contains_key(name),
+                    None => requests.contains_key(name.strip_prefix("requests.").unwrap_or(name)),
+                };
+                if !specified {
+                    missing.entry(name).or_default().insert(container["name"].as_str().unwrap_or_default());
+                }
+            }
+        }
+    }
+    let messages = missing
+        .into_iter()
+        .map(|(name, containers)| format!("{name} for: {}", containers.into_iter().collect::<Vec<_>>().join(",")));
+    messages.collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,84 @@
+//! Validation of a pod's status.
+use crate::validation::checks::{child_path, immutable, invalid_each, items, number, text};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{ip, names};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// A pod that ran does not become one that waits, and a container that ended for good stays ended.
+pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let (before, after) = (&old["status"], &new["status"]);
+    if text(before, "nominatedNodeName") != text(after, "nominatedNodeName") {
+        let own = text(after, "nominatedNodeName");
+        if !own.is_empty() {
+            invalid_each("status.nominatedNodeName", own, names::subdomain(own), errors);
+        }
+    }
+    if !before["qosClass"].is_null() && before["qosClass"] != after["qosClass"] {
+        immutable(&before["qosClass"], &after["qosClass"], "status.qosClass", errors);
+    }
+    for list in ["podIPs", "hostIPs"] {
+        if before[list] != after[list] {
+            validate_ips(after, list, errors);
+        }
+    }
+    if text(&new["spec"], "restartPolicy") != "Always" {
+        for list in ["containerStatuses", "initContainerStatuses"] {
+            validate_container_state_transitions(new, before, after, list, errors);
+        }
+    }
+    let mut seen = BTreeSet::new();
+    for (index, condition) in items(after, "conditions").iter().enumerate() {
+        if !seen.insert(text(condition, "type")) {
+            errors.duplicate(format!("status.conditions[{index}].type"), &condition["type"]);
+        }
+    }
+}
+
+fn validate_ips(status: &Value, list: &str, errors: &mut FieldErrors) {
+    let ips: Vec<&str> = items(status, list).iter().map(|item| text(item, "ip")).collect();
+    for (index, ip) in ips.iter().enumerate() {
+        ip::validate_legacy(ip, &format!("status.{list}[{index}]"), errors);
+    }
+    if ips.len() > 2 {
+        let detail = "may specify no more than one IP for each IP family";
+        errors.invalid(child_path("status", list), &status[list], detail);
+    } else if ips.len() == 2 {
+        let families: Vec<bool> = ips.iter().filter_map(|ip| ip::parse(ip)).map(|ip| ip.is_ipv4()).collect();
+        if families.len() == 2 && families[0] == families[1] {
+            let detail = "may specify no more than one IP for each IP family";
+            errors.invalid(child_path("status", list), &status[list], detail);
+        }
+    }
+}
+
+fn validate_container_state_transitions(
+    pod: &Value,
+    before: &Value,
+    after: &Value,
+    list: &str,
+    errors: &mut FieldErrors,
+) {
+    let sidecar = |own: &str| {
+        items(&pod["spec"], "initContainers")
+            .iter()
+            .any(|container| container["name"] == own && container["restartPolicy"] == "Always")
+    };
+    for was in items(before, list) {
+        let own = text(was, "name");
+        let end = &was["state"]["terminated"];
+        let for_good = end.is_object()
+            && (text(&pod["spec"], "restartPolicy") == "Never" || number(end, "exitCode") == 0)
+            && !sidecar(own);
+        let restarts = items(&pod["spec"], if list == "containerStatuses" { "containers" } else { "initContainers" })
+            .iter()
+            .any(|container| container["name"] == own && !container["restartPolicy"].is_null());
+        let now = items(after, list).iter().position(|status| status["name"] == own);
+        if let Some(index) = now.filter(|_| for_good && !restarts)
+            && !items(after, list)[index]["state"]["terminated"].is_object()
+        {
+            let path = format!("status.{list}[{index}].state");
+            errors.forbidden(path, "may not be transitioned to non-terminated state");
+        }
+    }
+}

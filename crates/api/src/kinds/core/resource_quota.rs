@@ -1,0 +1,160 @@
+//! ResourceQuota: limits the total usage of a namespace. The module `quota` enforces it.
+use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{IMMUTABLE, invalid_each, items, members, text, texts};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{names, resources};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "resourcequotas",
+    validate: |_, object, errors| validate(&object["spec"], errors),
+    validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    columns: COLUMNS,
+    quota: QuotaEvaluator::CountWithAlias,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Request", "What requests use, of what may be used.", |object, _| usage_cell(object, "requests")),
+    Column::text("Limit", "What limits use, of what may be used.", |object, _| usage_cell(object, "limits")),
+    Column::AGE,
+];
+
+/// What a quota may count without a prefix.
+const QUOTA_NAMES: [&str; 18] = [
+    "cpu",
+    "memory",
+    "ephemeral-storage",
+    "requests.cpu",
+    "requests.memory",
+    "requests.storage",
+    "requests.ephemeral-storage",
+    "limits.cpu",
+    "limits.memory",
+    "limits.ephemeral-storage",
+    "pods",
+    "resourcequotas",
+    "services",
+    "replicationcontrollers",
+    "secrets",
+    "persistentvolumeclaims",
+    "configmaps",
+    "services.nodeports",
+];
+const SCOPES: [&str; 7] = [
+    "Terminating",
+    "NotTerminating",
+    "BestEffort",
+    "NotBestEffort",
+    "PriorityClass",
+    "CrossNamespacePodAffinity",
+    "VolumeAttributesClass",
+];
+/// What may be counted of pods that ask for nothing.
+const BEST_EFFORT: [&str; 1] = ["pods"];
+
+fn validate(spec: &Value, errors: &mut FieldErrors) {
+    for (resource, found) in members(spec, "hard") {
+        let path = format!("spec.hard[{resource}]");
+        validate_resource_name(resource, &path, errors);
+        resources::validate_quantity(resource, found, &path, errors);
+    }
+    validate_scopes(spec, errors);
+    validate_scope_selector(&spec["scopeSelector"], errors);
+}
+
+fn validate_resource_name(own: &str, path: &str, errors: &mut FieldErrors) {
+    let details = names::qualified(own);
+    let known = own.contains('/')
+        || QUOTA_NAMES.contains(&own)
+        || own == "services.loadbalancers"
+        || ["hugepages-", "requests.hugepages-", "limits.hugepages-"].iter().any(|prefix| own.starts_with(prefix));
+    let good = details.is_empty();
+    invalid_each(path, own, details, errors);
+    if good && !known {
+        errors.invalid_text(path, own, "must be a standard resource for quota");
+    }
+}
+
+fn validate_scopes(spec: &Value, errors: &mut FieldErrors) {
+    let (field, scopes) = ("spec.scopes", texts(spec, "scopes"));
+    let shown = &spec["scopes"];
+    for scope in &scopes {
+        if !SCOPES.contains(scope) {
+            errors.invalid(field, shown, "unsupported scope");
+        }
+        for (resource, _) in members(spec, "hard") {
+            let standard = QUOTA_NAMES.contains(&resource);
+            if *scope == "BestEffort" && standard && !BEST_EFFORT.contains(&resource) {
+                errors.invalid(field, shown, "unsupported scope applied to resource");
+            }
+        }
+    }
+    for [one, other] in [["BestEffort", "NotBestEffort"], ["Terminating", "NotTerminating"]] {
+        if scopes.contains(&one) && scopes.contains(&other) {
+            errors.invalid(field, shown, "conflicting scopes");
+        }
+    }
+}
+
+fn validate_scope_selector(selector: &Value, errors: &mut FieldErrors) {
+    for (index, expression) in items(selector, "matchExpressions").iter().enumerate() {
+        let path = format!("spec.scopeSelector.matchExpressions[{index}]");
+        let (scope, values) = (text(expression, "scopeName"), items(expression, "values"));
+        if !SCOPES.contains(&scope) {
+            errors.invalid_text(format!("{path}.scopeName"), scope, "unsupported scope");
+        }
+        match text(expression, "operator") {
+            "In" | "NotIn" if values.is_empty() => errors.required(
+                format!("{path}.values"),
+                "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector",
+            ),
+            "Exists" | "DoesNotExist" if !values.is_empty() => errors.invalid(
+                format!("{path}.values"),
+                &expression["values"],
+                "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector",
+            ),
+            "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
+            other => errors.invalid_text(format!("{path}.operator"), other, "not a valid selector operator"),
+        }
+    }
+}
+
+/// What a quota is for stays.
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let set = |spec: &Value| texts(spec, "scopes").into_iter().map(str::to_owned).collect::<BTreeSet<_>>();
+    if set(old) != set(new) {
+        errors.invalid("spec.scopes", &new["scopes"], IMMUTABLE);
+    }
+}
+
+/// The amounts that a controller wrote.
+fn validate_status(status: &Value, errors: &mut FieldErrors) {
+    for list in ["hard", "used"] {
+        for (resource, found) in members(status, list) {
+            let path = format!("status.{list}[{resource}]");
+            validate_resource_name(resource, &path, errors);
+            resources::validate_quantity(resource, found, &path, errors);
+        }
+    }
+}
+
+/// Formats used and hard amounts as `cpu: 1/2`. The column `limits` shows limits; the other column shows the rest.
+fn usage_cell(value: &Value, column: &str) -> String {
+    let hard = value["status"]["hard"].as_object().into_iter().flatten();
+    let own = hard.filter(|(name, _)| name.starts_with("limits.") == (column == "limits"));
+    let used = &value["status"]["used"];
+    let shown = own.map(|(name, max)| {
+        let have = cells::scalar(&used[name.as_str()]).unwrap_or_else(|| "0".into());
+        format!("{name}: {have}/{}", cells::scalar(max).unwrap_or_default())
+    });
+    shown.collect::<Vec<_>>().join(", ")
+}

@@ -1,2 +1,0 @@
-//! Kinds of the API group `events`.
-pub mod event;

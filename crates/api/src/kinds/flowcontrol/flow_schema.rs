@@ -1,0 +1,233 @@
+//! FlowSchema: assigns requests to a priority level (API Priority and Fairness).
+use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{child_path, invalid_each, items, number, one_of, require_text, text, texts};
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "flowschemas.flowcontrol.apiserver.k8s.io",
+    default: |_, object| default(object_mut(object, "spec")),
+    validate: |_, object, errors| validate(object, errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("PriorityLevel", "How its requests are served beside others.", |object, _| {
+        cells::text_or(&object["spec"]["priorityLevelConfiguration"]["name"], "")
+    }),
+    Column::count(
+        "MatchingPrecedence",
+        "The order in which flow schemas are tried; the smallest is first.",
+        |object| number(&object["spec"], "matchingPrecedence"),
+    ),
+    Column::text("DistinguisherMethod", "By what requests are told apart into flows.", |object, _| {
+        cells::text_or(&object["spec"]["distinguisherMethod"]["type"], "<none>")
+    }),
+    Column::AGE,
+    Column::text("MissingPL", "Whether the priority level is not there.", |object, _| {
+        cells::text_or(&object["status"]["conditions"][0]["status"], "?")
+    }),
+];
+
+const PRECEDENCE_MAX: i64 = 10_000;
+const VERBS: [&str; 9] = ["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
+
+fn default(spec: &mut Value) {
+    set(spec, "matchingPrecedence", json!(1_000));
+}
+
+fn validate(value: &Value, errors: &mut FieldErrors) {
+    let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
+    let (field, precedence) = ("spec.matchingPrecedence", number(spec, "matchingPrecedence"));
+    if precedence <= 0 {
+        errors.invalid(field, &precedence.into(), "must be a positive value");
+    }
+    if precedence > PRECEDENCE_MAX {
+        errors.invalid(field, &precedence.into(), &format!("must not be greater than {PRECEDENCE_MAX}"));
+    }
+    if precedence == 1 && own != "exempt" {
+        let detail = "only the schema named 'exempt' may have matchingPrecedence 1";
+        errors.invalid(field, &precedence.into(), detail);
+    }
+    let method = &spec["distinguisherMethod"];
+    if method.is_object() && !matches!(text(method, "type"), "ByNamespace" | "ByUser") {
+        errors.unsupported("spec.distinguisherMethod.type", method, &["ByNamespace", "ByUser"]);
+    }
+    let level = &spec["priorityLevelConfiguration"];
+    match text(level, "name") {
+        "" => errors.required("spec.priorityLevelConfiguration.name", "must reference a priority level"),
+        own => invalid_each("spec.priorityLevelConfiguration.name", own, names::subdomain(own), errors),
+    }
+    for (index, rule) in items(spec, "rules").iter().enumerate() {
+        validate_rule(rule, &format!("spec.rules[{index}]"), errors);
+    }
+}
+
+fn validate_rule(rule: &Value, path: &str, errors: &mut FieldErrors) {
+    if items(rule, "subjects").is_empty() {
+        errors.required(child_path(path, "subjects"), "subjects must contain at least one value");
+    }
+    for (index, subject) in items(rule, "subjects").iter().enumerate() {
+        validate_subject(subject, &format!("{path}.subjects[{index}]"), errors);
+    }
+    let (resources, others) = (items(rule, "resourceRules"), items(rule, "nonResourceRules"));
+    if resources.is_empty() && others.is_empty() {
+        errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty");
+    }
+    for (index, rule) in resources.iter().enumerate() {
+        let path = format!("{path}.resourceRules[{index}]");
+        validate_verbs(rule, &path, errors);
+        validate_wildcard_list(
+            rule,
+            "apiGroups",
+            &path,
+            ["resource rules must supply at least one api group", "api groups"],
+            errors,
+        );
+        validate_wildcard_list(
+            rule,
+            "resources",
+            &path,
+            ["resource rules must supply at least one resource", "resources"],
+            errors,
+        );
+        validate_namespaces(rule, &path, errors);
+    }
+    for (index, rule) in others.iter().enumerate() {
+        let path = format!("{path}.nonResourceRules[{index}]");
+        validate_verbs(rule, &path, errors);
+        validate_urls(rule, &path, errors);
+    }
+}
+
+fn validate_subject(subject: &Value, path: &str, errors: &mut FieldErrors) {
+    let kinds = [("ServiceAccount", "serviceAccount"), ("User", "user"), ("Group", "group")];
+    let kind = text(subject, "kind");
+    let Some((_, own)) = kinds.iter().find(|(known, _)| *known == kind) else {
+        one_of(&child_path(path, "kind"), kind, &["Group", "ServiceAccount", "User"], errors);
+        return;
+    };
+    let path_of = |member: &str| child_path(path, member);
+    if !subject[*own].is_object() {
+        errors.required(path_of(own), &format!("{own} is required when subject kind is '{kind}'"));
+    } else if kind == "ServiceAccount" {
+        let account = require_text(&subject[*own], "name", &path_of(own), errors);
+        if !account.is_empty() && account != "*" {
+            invalid_each(&format!("{path}.{own}.name"), account, names::subdomain(account), errors);
+        }
+        match text(&subject[*own], "namespace") {
+            "" => {
+                errors.required(format!("{path}.{own}.namespace"), "must specify namespace for service account");
+            }
+            space => invalid_each(&format!("{path}.{own}.namespace"), space, names::label(space), errors),
+        }
+    } else {
+        require_text(&subject[*own], "name", &path_of(own), errors);
+    }
+    for (other, member) in kinds.iter().filter(|(other, _)| *other != kind) {
+        if subject[*member].is_object() {
+            let detail = format!("{member} is forbidden when subject kind is not '{other}'");
+            errors.forbidden(path_of(member), &detail);
+        }
+    }
+}
+
+fn validate_verbs(rule: &Value, path: &str, errors: &mut FieldErrors) {
+    let (field, verbs) = (child_path(path, "verbs"), texts(rule, "verbs"));
+    if verbs.is_empty() {
+        errors.required(field, "verbs must contain at least one value");
+    } else if verbs.contains(&"*") {
+        if verbs.len() > 1 {
+            errors.invalid(field, &rule["verbs"], "if '*' is present, must not specify other verbs");
+        }
+    } else if !verbs.iter().all(|verb| VERBS.contains(verb)) {
+        errors.unsupported(field, &rule["verbs"], &VERBS);
+    }
+}
+
+fn validate_wildcard_list(
+    rule: &Value,
+    member: &str,
+    path: &str,
+    [missing, others]: [&str; 2],
+    errors: &mut FieldErrors,
+) {
+    let list = texts(rule, member);
+    if list.is_empty() {
+        errors.required(child_path(path, member), missing);
+    } else if list.len() > 1 && list.contains(&"*") {
+        let detail = format!("if '*' is present, must not specify other {others}");
+        errors.invalid(child_path(path, member), &rule[member], &detail);
+    }
+}
+
+fn validate_namespaces(rule: &Value, path: &str, errors: &mut FieldErrors) {
+    let (field, list) = (child_path(path, "namespaces"), texts(rule, "namespaces"));
+    if list.is_empty() && rule["clusterScope"] != true {
+        let detail = "resource rules that are not cluster scoped must supply at least one namespace";
+        errors.required(field, detail);
+    } else if list.contains(&"*") {
+        if list.len() > 1 {
+            let detail = "if '*' is present, must not specify other namespaces";
+            errors.invalid(field, &rule["namespaces"], detail);
+        }
+    } else {
+        for (index, own) in list.into_iter().enumerate() {
+            for detail in names::label(own) {
+                let detail = format!("each member of this list must be '*' or a DNS-1123 label; {detail}");
+                errors.invalid_text(format!("{field}[{index}]"), own, &detail);
+            }
+        }
+    }
+}
+
+fn validate_urls(rule: &Value, path: &str, errors: &mut FieldErrors) {
+    let (field, list) = (child_path(path, "nonResourceURLs"), texts(rule, "nonResourceURLs"));
+    if list.is_empty() {
+        errors.required(field, "nonResourceURLs must contain at least one value");
+    } else if list.contains(&"*") {
+        if list.len() > 1 {
+            let detail = "if '*' is present, must not specify other non-resource URLs";
+            errors.invalid(field, &rule["nonResourceURLs"], detail);
+        }
+    } else {
+        for (index, url) in list.into_iter().enumerate() {
+            let stars = url.matches('*').count();
+            let detail = match url {
+                "" => "must not be empty",
+                "/" => continue,
+                _ if !url.starts_with('/') => "must start with slash",
+                _ if url.contains(' ') => "must not contain white-space",
+                _ if url.contains("//") => "must not contain double slash",
+                _ if stars > 1 || (stars == 1 && !url.ends_with("/*")) => "wildcard can only do suffix matching",
+                _ => continue,
+            };
+            errors.invalid_text(format!("{field}[{index}]"), url, detail);
+        }
+    }
+}
+
+/// The conditions of either kind: each type once.
+pub(crate) fn validate_status(status: &Value, errors: &mut FieldErrors) {
+    let mut seen = BTreeSet::new();
+    for (index, condition) in items(status, "conditions").iter().enumerate() {
+        let path = format!("status.conditions[{index}]");
+        if !seen.insert(text(condition, "type")) {
+            errors.duplicate(child_path(&path, "type"), &condition["type"]);
+        }
+        if text(condition, "type").is_empty() {
+            errors.required(child_path(&path, "type"), "must not be empty");
+        }
+    }
+}

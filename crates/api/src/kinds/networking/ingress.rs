@@ -1,0 +1,170 @@
+//! Ingress: routes HTTP requests from outside the cluster to Services.
+use crate::kinds::core::service::validation::validate_load_balancer_status;
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{
+    child_path, invalid_each, items, number, one_of, optional_name, require_name, text, texts, validate_port_number,
+};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{ip, names};
+use serde_json::{Value, json};
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "ingresses.networking.k8s.io",
+    default_status: |_| json!({"loadBalancer": {}}),
+    validate: |_, object, errors| validate(&object["spec"], errors),
+    validate_create: |_, object, errors| validate_create(object, errors),
+    subresources: &[SubresourceStrategy {
+        validate_update: |_, _, new, errors| validate_load_balancer_status(&new["status"], errors),
+        ..SubresourceStrategy::STATUS
+    }],
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Class", "The class of controllers that serve it.", |object, _| {
+        cells::text_or(&object["spec"]["ingressClassName"], "<none>")
+    }),
+    Column::text("Hosts", "The names of hosts that it serves.", |object, _| hosts_cell(object)),
+    Column::text("Address", "The address of the load balancer that leads to it.", |object, _| address_cell(object)),
+    Column::text("Ports", "The ports at which it is reached.", |object, _| ports_cell(object)),
+    Column::AGE,
+];
+
+const BAD_SEQUENCES: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
+const BAD_ENDS: [&str; 2] = ["/..", "/."];
+const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+
+fn validate(spec: &Value, errors: &mut FieldErrors) {
+    let rules = items(spec, "rules");
+    if rules.is_empty() && spec["defaultBackend"].is_null() {
+        errors.invalid("spec", &spec["rules"], "either `defaultBackend` or `rules` must be specified");
+    }
+    if spec["defaultBackend"].is_object() {
+        validate_backend(&spec["defaultBackend"], "spec.defaultBackend", errors);
+    }
+    for (index, rule) in rules.iter().enumerate() {
+        let path = format!("spec.rules[{index}]");
+        validate_host(text(rule, "host"), &format!("{path}.host"), errors);
+        let ways = &rule["http"];
+        if ways.is_object() && items(ways, "paths").is_empty() {
+            errors.required(format!("{path}.http.paths"), "");
+        }
+        for (index, way) in items(ways, "paths").iter().enumerate() {
+            validate_http_path(way, &format!("{path}.http.paths[{index}]"), errors);
+        }
+    }
+    for (index, tls) in items(spec, "tls").iter().enumerate() {
+        let path = format!("spec.tls[{index}]");
+        for (index, host) in texts(tls, "hosts").into_iter().enumerate() {
+            let details = if host.contains('*') { names::wildcard(host) } else { names::subdomain(host) };
+            invalid_each(&format!("{path}.hosts[{index}]"), host, details, errors);
+        }
+        optional_name(tls, "secretName", &path, names::subdomain, errors);
+    }
+    if !spec["ingressClassName"].is_null() {
+        let class = text(spec, "ingressClassName");
+        invalid_each("spec.ingressClassName", class, names::subdomain(class), errors);
+    }
+}
+
+fn validate_host(host: &str, path: &str, errors: &mut FieldErrors) {
+    if host.is_empty() {
+        return;
+    }
+    if ip::parse(host).is_some() {
+        errors.invalid_text(path, host, "must be a DNS name, not an IP address");
+    }
+    let details = if host.contains('*') { names::wildcard(host) } else { names::subdomain(host) };
+    invalid_each(path, host, details, errors);
+}
+
+fn validate_http_path(way: &Value, path: &str, errors: &mut FieldErrors) {
+    let (own, field) = (text(way, "path"), format!("{path}.path"));
+    match text(way, "pathType") {
+        "" => {
+            errors.required(format!("{path}.pathType"), "pathType must be specified");
+            return;
+        }
+        "Exact" | "Prefix" => {
+            if !own.starts_with('/') {
+                errors.invalid_text(field.as_str(), own, "must be an absolute path");
+            }
+            for bad in BAD_SEQUENCES.into_iter().filter(|bad| own.contains(bad)) {
+                errors.invalid_text(field.as_str(), own, &format!("must not contain '{bad}'"));
+            }
+            for bad in BAD_ENDS.into_iter().filter(|bad| own.ends_with(bad)) {
+                errors.invalid_text(field.as_str(), own, &format!("cannot end with '{bad}'"));
+            }
+        }
+        "ImplementationSpecific" => {
+            if !own.is_empty() && !own.starts_with('/') {
+                errors.invalid_text(field, own, "must be an absolute path");
+            }
+        }
+        kind => {
+            one_of(&format!("{path}.pathType"), kind, &["Exact", "ImplementationSpecific", "Prefix"], errors);
+        }
+    }
+    validate_backend(&way["backend"], &format!("{path}.backend"), errors);
+}
+
+fn validate_backend(backend: &Value, path: &str, errors: &mut FieldErrors) {
+    let (service, resource) = (&backend["service"], &backend["resource"]);
+    match (service.is_object(), resource.is_object()) {
+        (true, true) => errors.invalid_text(path, "", "cannot set both resource and service backends"),
+        (false, false) => errors.invalid_text(path, "", "resource or service backend is required"),
+        (false, true) => validate_reference(resource, &format!("{path}.resource"), errors),
+        (true, false) => {
+            require_name(service, "name", &format!("{path}.service"), names::label_1035, errors);
+            let (own, number) = (text(&service["port"], "name"), number(&service["port"], "number"));
+            if !own.is_empty() && number != 0 {
+                errors.invalid_text(path, "", "cannot set both port name & port number");
+            } else if !own.is_empty() {
+                invalid_each(&format!("{path}.service.port.name"), own, names::port(own), errors);
+            } else if number != 0 {
+                validate_port_number(&service["port"]["number"], format!("{path}.service.port.number"), errors);
+            } else {
+                errors.required(path, "port name or number is required");
+            }
+        }
+    }
+}
+
+/// A reference to an object of any kind: `apiGroup`, `kind`, `name`.
+pub(crate) fn validate_reference(reference: &Value, path: &str, errors: &mut FieldErrors) {
+    if reference["apiGroup"].is_string() {
+        let group = text(reference, "apiGroup");
+        invalid_each(&child_path(path, "apiGroup"), group, names::subdomain(group), errors);
+    }
+    require_name(reference, "kind", path, names::path_segment, errors);
+    require_name(reference, "name", path, names::path_segment, errors);
+}
+
+fn validate_create(value: &Value, errors: &mut FieldErrors) {
+    let annotation = &value["metadata"]["annotations"][CLASS_ANNOTATION];
+    let class = &value["spec"]["ingressClassName"];
+    if annotation.is_string() && class.is_string() && annotation != class {
+        let detail = "must match `ingressClassName` when both are specified";
+        errors.invalid(format!("annotations.{CLASS_ANNOTATION}"), annotation, detail);
+    }
+}
+
+fn hosts_cell(ingress: &Value) -> String {
+    cells::join(items(&ingress["spec"], "rules").iter().filter_map(|rule| cells::scalar(&rule["host"])), "*")
+}
+
+fn address_cell(ingress: &Value) -> String {
+    let points = items(&ingress["status"]["loadBalancer"], "ingress").iter();
+    cells::join(
+        points.filter_map(|point| cells::scalar(&point["ip"]).or_else(|| cells::scalar(&point["hostname"]))),
+        "",
+    )
+}
+
+fn ports_cell(ingress: &Value) -> String {
+    if items(&ingress["spec"], "tls").is_empty() { "80" } else { "80, 443" }.into()
+}

@@ -1,0 +1,40 @@
+//! RuntimeClass: selects a configuration of the container runtime.
+use crate::kinds::core::pod;
+use crate::kinds::strategy::Strategy;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{immutable, invalid_each, items, members, text};
+use crate::validation::errors::FieldErrors;
+use crate::validation::{labels, names, resources};
+use serde_json::Value;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "runtimeclasses.node.k8s.io",
+    validate: |_, object, errors| validate(object, errors),
+    validate_update: |_, old, new, errors| validate_update(old, new, errors),
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Handler", "The runtime's name of it.", |object, _| cells::text_or(&object["handler"], "")),
+    Column::AGE,
+];
+
+/// A RuntimeClass (node.k8s.io).
+fn validate(value: &Value, errors: &mut FieldErrors) {
+    let handler = text(value, "handler");
+    invalid_each("handler", handler, names::label(handler), errors);
+    for (resource, amount) in members(&value["overhead"], "podFixed") {
+        resources::validate_quantity(resource, amount, &format!("overhead.podFixed[{resource}]"), errors);
+    }
+    labels::validate(&value["scheduling"], "nodeSelector", "scheduling.nodeSelector", errors);
+    for (index, toleration) in items(&value["scheduling"], "tolerations").iter().enumerate() {
+        pod::affinity::validate_toleration(toleration, &format!("scheduling.tolerations[{index}]"), errors);
+    }
+}
+
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    immutable(&old["handler"], &new["handler"], "handler", errors);
+}

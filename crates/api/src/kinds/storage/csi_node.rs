@@ -1,0 +1,71 @@
+//! CSINode: the CSI drivers that are installed on a node.
+use crate::kinds::strategy::Strategy;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{
+    child_path, immutable, invalid_each, items, not_negative, require_text, text, texts, validate_driver_name,
+};
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "csinodes.storage.k8s.io",
+    validate: |_, object, errors| validate(&object["spec"], errors),
+    validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::integer("Drivers", "How many drivers the node has.", |object| cells::count(&object["spec"]["drivers"])),
+    Column::AGE,
+];
+
+const NODE_ID_BYTES_MAX: usize = 256;
+
+/// A CSINode: the drivers that a node has.
+fn validate(spec: &Value, errors: &mut FieldErrors) {
+    let mut seen = BTreeSet::new();
+    for (index, driver) in items(spec, "drivers").iter().enumerate() {
+        let (path, own) = (format!("spec.drivers[{index}]"), text(driver, "name"));
+        validate_driver_name(own, &child_path(&path, "name"), errors);
+        let id = require_text(driver, "nodeID", &path, errors);
+        if id.len() > NODE_ID_BYTES_MAX {
+            let detail = format!("must be {NODE_ID_BYTES_MAX} characters or less");
+            errors.invalid_text(child_path(&path, "nodeID"), id, &detail);
+        }
+        not_negative(&driver["allocatable"], &child_path(&path, "allocatable"), &["count"], errors);
+        if !seen.insert(own) {
+            errors.duplicate(child_path(&path, "name"), &own.into());
+        }
+        let mut keys = BTreeSet::new();
+        for key in texts(driver, "topologyKeys") {
+            if key.is_empty() {
+                errors.required(path.as_str(), "");
+            }
+            if !keys.insert(key) {
+                errors.duplicate(path.as_str(), &key.into());
+            }
+            invalid_each(&path, key, names::qualified(key), errors);
+        }
+    }
+}
+
+/// A driver's entry stays as it is, but for how much it can attach.
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let bare = |driver: &Value| {
+        let mut driver = driver.clone();
+        if let Some(members) = driver.as_object_mut() {
+            members.remove("allocatable");
+        }
+        driver
+    };
+    for before in items(old, "drivers") {
+        for after in items(new, "drivers").iter().filter(|after| after["name"] == before["name"]) {
+            immutable(&bare(before), &bare(after), "spec.drivers", errors);
+        }
+    }
+}

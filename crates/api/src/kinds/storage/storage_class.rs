@@ -1,0 +1,112 @@
+//! StorageClass: the provisioner and the parameters for a class of volumes.
+use crate::kinds::defaults::set;
+use crate::kinds::strategy::Strategy;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::validation::checks::{
+    child_path, immutable, invalid_each, items, members, optional_one_of, require_text, text, texts,
+};
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+pub const STRATEGY: Strategy = Strategy {
+    resource: "storageclasses.storage.k8s.io",
+    default: |_, object| default(object),
+    validate: |_, object, errors| validate(object, errors),
+    validate_update: |_, old, new, errors| validate_update(old, new, errors),
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("Provisioner", "The driver that makes its volumes.", |object, _| {
+        cells::text_or(&object["provisioner"], "")
+    }),
+    Column::text("ReclaimPolicy", "What becomes of its volumes when their claims are gone.", |object, _| {
+        cells::text_or(&object["reclaimPolicy"], "Delete")
+    }),
+    Column::text("VolumeBindingMode", "When a claim is bound: at once, or when a pod needs it.", |object, _| {
+        cells::text_or(&object["volumeBindingMode"], "Immediate")
+    }),
+    Column::text("AllowVolumeExpansion", "Whether its volumes may grow.", |object, _| {
+        cells::flag(&object["allowVolumeExpansion"])
+    }),
+    Column::AGE,
+];
+
+/// Parameters of a class: how many, and bytes of them all.
+const PARAMETERS_MAX: usize = 512;
+pub(crate) const PARAMETERS_BYTES_MAX: usize = 256 * 1024;
+
+fn default(value: &mut Value) {
+    set(value, "reclaimPolicy", json!("Delete"));
+    set(value, "volumeBindingMode", json!("Immediate"));
+}
+
+fn validate(value: &Value, errors: &mut FieldErrors) {
+    validate_provisioner(value, "provisioner", errors);
+    validate_parameters(value, true, errors);
+    optional_one_of(value, "reclaimPolicy", "", &["Delete", "Retain"], errors);
+    optional_one_of(value, "volumeBindingMode", "", &["Immediate", "WaitForFirstConsumer"], errors);
+    for (index, term) in items(value, "allowedTopologies").iter().enumerate() {
+        let mut seen = BTreeSet::new();
+        for (inner, expression) in items(term, "matchLabelExpressions").iter().enumerate() {
+            let path = format!("allowedTopologies[{index}].matchLabelExpressions[{inner}]");
+            let (key, values) = (text(expression, "key"), texts(expression, "values"));
+            let mut known = BTreeSet::new();
+            if values.is_empty() {
+                errors.required(child_path(&path, "values"), "");
+            }
+            for (index, value) in values.into_iter().enumerate() {
+                if !known.insert(value) {
+                    errors.duplicate(format!("{path}.values[{index}]"), &value.into());
+                }
+            }
+            invalid_each(&child_path(&path, "key"), key, names::qualified(key), errors);
+            if !seen.insert(key) {
+                errors.duplicate(child_path(&path, "key"), &key.into());
+            }
+        }
+    }
+}
+
+pub(crate) fn validate_provisioner(value: &Value, member: &str, errors: &mut FieldErrors) {
+    let own = require_text(value, member, "", errors).to_lowercase();
+    if !own.is_empty() {
+        invalid_each(member, &own, names::qualified(&own), errors);
+    }
+}
+
+pub(crate) fn validate_parameters(value: &Value, may_lack: bool, errors: &mut FieldErrors) {
+    let field = "parameters";
+    let count = members(value, field).count();
+    if count > PARAMETERS_MAX {
+        errors.too_long(field, PARAMETERS_MAX);
+        return;
+    }
+    if members(value, field).any(|(key, _)| key.is_empty()) {
+        errors.invalid_text(field, "", "field can not be empty.");
+    }
+    let bytes: usize =
+        members(value, field).map(|(key, value)| key.len() + value.as_str().unwrap_or_default().len()).sum();
+    if bytes > PARAMETERS_BYTES_MAX {
+        errors.too_long(field, PARAMETERS_BYTES_MAX);
+    }
+    if !may_lack && count == 0 {
+        errors.required(field, "must contain at least one key/value pair");
+    }
+}
+
+fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    forbid_updates(old, new, &["parameters", "provisioner", "reclaimPolicy"], errors);
+    immutable(&old["volumeBindingMode"], &new["volumeBindingMode"], "volumeBindingMode", errors);
+}
+
+pub(crate) fn forbid_updates(old: &Value, new: &Value, members: &[&str], errors: &mut FieldErrors) {
+    for member in members.iter().filter(|member| old[**member] != new[**member]) {
+        errors.forbidden(*member, &format!("updates to {member} are forbidden."));
+    }
+}

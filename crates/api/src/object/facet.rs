@@ -1,0 +1,99 @@
+//! The facet: labels, owners and selectable fields of an object in typed form (Kubernetes: `GetAttrs`). Indexes,
+//! selectors and the scheduler read it without parsing JSON. It is computed once, before the write enters the log, and
+//! is stored in the record.
+
+use crate::object::uid::Uid;
+use crate::revision::Millis;
+use serde_json::Value;
+
+/// Labels, fields and amounts are sorted by key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Facet {
+    pub labels: Vec<(Box<str>, Box<str>)>,
+    pub owners: Vec<Owner>,
+    /// Values that field selectors may name, as declared by the kind: `spec.nodeName`, `status.phase`.
+    pub fields: Vec<(Box<str>, Box<str>)>,
+    /// Amounts by resource name, in thousandths: a pod's effective requests, a node's allocatable.
+    pub amounts: Vec<(Box<str>, i64)>,
+    /// `metadata.deletionTimestamp`, if deletion has begun (milliseconds since the epoch).
+    pub deleting: Option<u64>,
+    /// `metadata.finalizers` is not empty.
+    pub finalizers: bool,
+    pub generation: u64,
+}
+
+/// One `metadata.ownerReferences` entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owner {
+    pub uid: u128,
+    pub controller: bool,
+    pub block: bool,
+    pub kind: Box<str>,
+    pub name: Box<str>,
+}
+
+impl Facet {
+    /// Reads the parts that all kinds have. `kinds::facet` adds fields and amounts.
+    pub(crate) fn from_metadata(meta: &Value) -> Self {
+        Self {
+            labels: labels(&meta["labels"]),
+            owners: meta["ownerReferences"].as_array().into_iter().flatten().filter_map(owner).collect(),
+            fields: Vec::new(),
+            amounts: Vec::new(),
+            deleting: meta["deletionTimestamp"].as_str().and_then(Millis::parse).map(|time| time.0),
+            finalizers: meta["finalizers"].as_array().is_some_and(|list| !list.is_empty()),
+            generation: meta["generation"].as_u64().unwrap_or(0),
+        }
+    }
+
+    #[must_use]
+    pub fn label(&self, key: &str) -> Option<&str> {
+        find(&self.labels, key)
+    }
+
+    #[must_use]
+    pub fn field(&self, path: &str) -> Option<&str> {
+        find(&self.fields, path)
+    }
+
+    /// Returns the amount of `resource` in thousandths, or 0 if there is none.
+    #[must_use]
+    pub fn amount(&self, resource: &str) -> i64 {
+        self.amounts.iter().find(|(name, _)| &**name == resource).map_or(0, |(_, amount)| *amount)
+    }
+
+    #[must_use]
+    pub fn controller(&self) -> Option<&Owner> {
+        self.owners.iter().find(|owner| owner.controller)
+    }
+
+    #[must_use]
+    pub fn deleting(&self) -> Option<Millis> {
+        self.deleting.map(Millis)
+    }
+}
+
+fn find<'a>(list: &'a [(Box<str>, Box<str>)], key: &str) -> Option<&'a str> {
+    list.iter().find(|(k, _)| &**k == key).map(|(_, v)| &**v)
+}
+
+/// A map of strings as a sorted list.
+#[must_use]
+pub fn labels(map: &Value) -> Vec<(Box<str>, Box<str>)> {
+    let members = map.as_object().into_iter().flatten();
+    members.filter_map(|(key, value)| Some((key.as_str().into(), value.as_str()?.into()))).collect()
+}
+
+fn owner(reference: &Value) -> Option<Owner> {
+    let text = |name: &str| reference[name].as_str().unwrap_or_default().into();
+    Some(Owner {
+        uid: Uid::parse(reference["uid"].as_str()?)?.0,
+        controller: reference["controller"].as_bool().unwrap_or(false),
+        block: reference["blockOwnerDeletion"].as_bool().unwrap_or(false),
+        kind: text("kind"),
+        name: text("name"),
+    })
+}
+
+#[cfg(test)]
+mod tests;

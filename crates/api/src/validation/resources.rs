@@ -1,0 +1,50 @@
+//! Validation of resource names and quantities.
+use crate::quantity::{Quantity, thousandths};
+use crate::validation::checks::invalid_each;
+use crate::validation::errors::FieldErrors;
+use crate::validation::names;
+use serde_json::Value;
+
+/// What is counted in whole ones.
+const INTEGER_RESOURCES: [&str; 8] = [
+    "pods",
+    "services",
+    "resourcequotas",
+    "replicationcontrollers",
+    "secrets",
+    "configmaps",
+    "persistentvolumeclaims",
+    "services.nodeports",
+];
+const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
+
+/// A name of a resource that a container can ask for.
+pub(crate) fn validate_container_resource_name(own: &str, path: &str, errors: &mut FieldErrors) {
+    invalid_each(path, own, names::qualified(own), errors);
+    if own.contains('/') {
+        if !own.contains("kubernetes.io/") && format!("requests.{own}").len() > 253 {
+            errors.invalid_text(path, own, "doesn't follow extended resource name standard");
+        }
+    } else if !own.is_empty()
+        && !matches!(own, "cpu" | "memory" | "ephemeral-storage" | "storage")
+        && !own.starts_with("hugepages-")
+    {
+        errors.invalid_text(path, own, "must be a standard resource type or fully qualified");
+        errors.invalid_text(path, own, "must be a standard resource for containers");
+    } else if own == "storage" {
+        errors.invalid_text(path, own, "must be a standard resource for containers");
+    }
+}
+
+/// An amount: none that is owed, and whole where halves mean nothing.
+pub(crate) fn validate_quantity(resource: &str, amount: &Value, path: &str, errors: &mut FieldErrors) {
+    let amount = amount.as_str().unwrap_or_default();
+    if Quantity::parse(amount).is_ok_and(|amount| amount.is_negative()) {
+        errors.invalid_text(path, amount, NOT_NEGATIVE);
+    }
+    let extended = resource.contains('/') && !resource.contains("kubernetes.io/");
+    let counted = INTEGER_RESOURCES.contains(&resource) || resource.starts_with("count/") || extended;
+    if counted && thousandths(amount) % 1_000 != 0 {
+        errors.invalid_text(path, amount, "must be an integer");
+    }
+}
