@@ -44,7 +44,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         dir: flags.dir.clone(),
         join: flags.join.clone(),
         token: flags.token.read(&flags.dir)?,
-        runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::ByItself),
+        runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
         pod_routes: flags.pod_routes,
         registries: flags.registries.clone(),
         binary,

@@ -143,7 +143,7 @@ fn who_may_not_come_in_is_told_why_and_nobody_else_notices() {
     refused(&dir, &format!("control --name m7 --dir m2 --found {at}"), "it belongs to member m2");
     std::fs::write(dir.join("token"), &foreign).expect("writes");
     let elsewhere = format!("control --name m2 --dir m2 --join 127.0.0.1:18371 --token-file token {at}");
-    refused(&dir, &elsewhere, "the token is of another cluster");
+    refused(&dir, &elsewhere, "the token belongs to another cluster");
     assert_eq!(std::fs::read(ours.home("m2").join("identity.json")).expect("reads"), held, "nothing was changed");
 
     // Bytes that mean nothing.

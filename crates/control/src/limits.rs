@@ -65,3 +65,7 @@ pub const HEALTH_POLL: Duration = Duration::from_millis(500);
 /// How long a member that starts waits for its port and its directory, if the process before it holds them still; and how often it looks.
 pub const HELD_MAX: Duration = Duration::from_secs(3);
 pub const HELD_POLL: Duration = Duration::from_millis(20);
+/// The shortest pause before a node gets a new revision without any change. Each change of a Node advances the revision of all nodes.
+pub const THROUGH_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Queued messages for a node are sent in one write until it has this many bytes.
+pub const NODE_WRITE_BYTES: usize = 16 * 1024;

@@ -12,7 +12,7 @@ mod updates;
 mod validation;
 mod writes;
 
-use crate::limits::{HELLO_MAX, NODE_QUEUE_MAX, SESSIONS_MAX, THROUGH_EVERY};
+use crate::limits::{HELLO_MAX, NODE_QUEUE_MAX, NODE_WRITE_BYTES, SESSIONS_MAX, THROUGH_EVERY, THROUGH_PAUSE_MIN};
 use crate::peers::Peers;
 use crate::stop::Stop;
 use api::injected_bugs::{Bug, injected};
@@ -200,7 +200,7 @@ impl Nodes {
         let view = self.member.view();
         let said = if full { feed.full(&view) } else { feed.resume(&view, since) };
         say(outbox, said).await?;
-        let mut through = watches.through();
+        let (mut through, mut sent_at) = (watches.through(), rt::now());
         tell(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
         loop {
             let keys = match rt::timeout(THROUGH_EVERY, watches.next()).await {
@@ -210,8 +210,8 @@ impl Nodes {
             let said = feed.changed(&self.member.view(), keys);
             let news = !said.is_empty();
             say(outbox, said).await?;
-            if news || watches.through() > through {
-                through = watches.through();
+            if news || (watches.through() > through && rt::now().since(sent_at) >= THROUGH_PAUSE_MIN) {
+                (through, sent_at) = (watches.through(), rt::now());
                 tell(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
             }
         }
@@ -343,11 +343,23 @@ fn set(resource: &str, object: &[u8]) -> Bytes {
 
 async fn send(mut sender: Sender, mut mail: mpsc::Receiver<Bytes>) -> LinkError {
     while let Some(frame) = mail.recv().await {
-        if let Err(why) = sender.frame(&frame).await {
+        if let Err(why) = send_batch(&mut sender, frame, &mut mail).await {
             return why;
         }
     }
     LinkError::Closed("there is nothing more to say".into())
+}
+
+/// Sends `first` and the frames that are queued behind it in one write. A node that joins gets a small frame for each other node.
+async fn send_batch(sender: &mut Sender, first: Bytes, queue: &mut mpsc::Receiver<Bytes>) -> Result<(), LinkError> {
+    let (mut bytes, mut batch) = (first.len(), vec![first]);
+    while bytes < NODE_WRITE_BYTES
+        && let Ok(frame) = queue.try_recv()
+    {
+        bytes += frame.len();
+        batch.push(frame);
+    }
+    sender.send_frames(&batch).await
 }
 
 /// Reads what the node says: pings are answered at once, reports wait their turn.

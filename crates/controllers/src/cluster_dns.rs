@@ -38,6 +38,16 @@ fn node_of(slice: &Object) -> Option<Key> {
     if ours { Some(Key::new(NODES, "", slice.key.name.strip_prefix(NAME)?.strip_prefix('-')?)) } else { None }
 }
 
+/// Whether `object` is the `kube-dns` EndpointSlice of another node than `node`. The Service's traffic policy is `Local`, so `node` does not
+/// need it.
+#[must_use]
+pub fn is_slice_of_other_node(object: &Object, node: &str) -> bool {
+    let owner = object.key.name.strip_prefix(NAME).and_then(|rest| rest.strip_prefix('-'));
+    owner.is_some_and(|owner| owner != node)
+        && (&*object.key.resource, &*object.key.namespace) == (SLICES, NAMESPACE)
+        && object.facet.label(MANAGER_LABEL) == Some(MANAGER)
+}
+
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {

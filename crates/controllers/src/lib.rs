@@ -4,7 +4,7 @@
 //! keeps no state between decisions. `framework/` has the shared code.
 mod bootstrap;
 mod certificate_cleaner;
-mod cluster_dns;
+pub mod cluster_dns;
 mod cluster_role_aggregation;
 mod cron_job;
 mod custom_resource_definition;

@@ -144,6 +144,20 @@ impl Sender {
         self.writer.flush().await.map_err(ended)
     }
 
+    /// Sends several frames in one write.
+    ///
+    /// # Errors
+    /// If a frame is too long or the stream has ended.
+    pub async fn send_frames(&mut self, bodies: &[Bytes]) -> Result<(), LinkError> {
+        let mut bytes = Vec::with_capacity(bodies.iter().map(|body| HEAD_BYTES + body.len()).sum());
+        for body in bodies {
+            bytes.extend_from_slice(&head(body.len(), FRAME_BYTES_MAX)?);
+            bytes.extend_from_slice(body);
+        }
+        self.writer.write_all(&bytes).await.map_err(ended)?;
+        self.writer.flush().await.map_err(ended)
+    }
+
     /// Sends one frame of JSON.
     ///
     /// # Errors

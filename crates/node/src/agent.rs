@@ -1,29 +1,30 @@
-//! One worker: joins, keeps a session with the cluster's leader, and runs what it is told. Whatever happens to the session or to
-//! this process, the pods that run go on (fail-static). It needs no open port and decides nothing about where pods go.
+//! The node agent, Rutter's kubelet: joins the cluster, keeps a session with the leader, and runs the pods that are
+//! bound to its node.
+//! Running pods are not affected when the session or this process ends. The agent needs no open port.
 mod actions;
-mod credentials;
-mod dial;
 mod events;
-mod identity;
+mod health;
+mod listing;
 pub mod machine;
+mod network_sync;
 mod node_object;
 mod object_cache;
 mod observe;
+mod orphans;
 mod pod_state;
-mod prober;
-mod renewal;
+pub mod pressure;
 mod resolver;
-mod runtime_spec;
 mod session;
 mod sync_loop;
 mod tokens;
-mod upkeep;
 
 use crate::dns::resident::{self, Resident};
 use crate::dns::{Names, NoNames};
 use crate::image::endpoint;
 use crate::image::store::Images;
-use crate::limits::{RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX, REDIRECT_WAIT_FIRST, REDIRECT_WAIT_MAX, WORDS_MAX};
+use crate::limits::{
+    MESSAGE_QUEUE_MAX, RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX, REDIRECT_WAIT_FIRST, REDIRECT_WAIT_MAX,
+};
 use crate::network::PodNetwork;
 use crate::network::bridge::Bridge;
 use crate::network::cni::{Cni, Place};
@@ -39,9 +40,7 @@ use crate::service::userspace::Userspace;
 use crate::shim::protocol::Engine;
 use crate::volume::{Directory, Volumes};
 use actions::PodInterfaces;
-use dial::dial;
 use futures::future::BoxFuture;
-use identity::Kept;
 use link::authority::pin;
 use link::error::LinkError;
 use link::message::{FromNode, ToNode};
@@ -50,25 +49,29 @@ use link::renewal::expires;
 use link::sessions::Sessions;
 use link::token::Token;
 use machine::Machine;
-use renewal::{Renewal, enter_anew};
-use session::{Ended, converse};
+use network_sync::NetworkInterfaces;
+use pressure::{HostMeter, ResourceMeter};
+use session::dial::dial;
+use session::identity::NodeIdentity;
+use session::renewal::{Renewal, join_cluster};
+use session::{SessionEnd, run_session};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use sync_loop::{Ground, LoopEvent, SyncLoop};
+use sync_loop::{LoopEvent, SyncLoop};
 use tokio::sync::mpsc::{self, UnboundedSender};
 
-/// Where the machine says whom it asks for names.
+/// The host's resolver configuration.
 const RESOLVER: &str = "/etc/resolv.conf";
 
 /// Which runtime runs the pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeChoice {
-    /// Containers as root, processes otherwise.
-    ByItself,
+    /// `Oci` if the agent runs as root, otherwise `Process`.
+    Auto,
     Oci,
     Process,
     /// The socket of a runtime that speaks CRI.
@@ -83,7 +86,7 @@ impl std::str::FromStr for RuntimeChoice {
             None if text == "oci" => Ok(Self::Oci),
             None if text == "process" => Ok(Self::Process),
             Some(("cri", socket)) if !socket.is_empty() => Ok(Self::Cri(socket.into())),
-            _ => Err(format!("{text:?} is no runtime: choose oci, process or cri=SOCKET")),
+            _ => Err(format!("unknown runtime {text:?}: choose oci, process or cri=SOCKET")),
         }
     }
 }
@@ -91,7 +94,7 @@ impl std::str::FromStr for RuntimeChoice {
 impl std::fmt::Display for RuntimeChoice {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::ByItself => f.write_str("by itself"),
+            Self::Auto => f.write_str("by itself"),
             Self::Oci => f.write_str("oci"),
             Self::Process => f.write_str("process"),
             Self::Cri(socket) => write!(f, "cri={}", socket.display()),
@@ -105,83 +108,88 @@ pub struct Config {
     pub dir: PathBuf,
     /// Link addresses of members.
     pub join: Vec<String>,
-    /// Needed the first time only.
+    /// The join token. Only the first start needs it.
     pub token: Option<String>,
     pub runtime: RuntimeChoice,
-    /// How packets get to the pods of other machines.
+    /// How packets reach the pods of other nodes.
     pub pod_routes: Means,
-    /// Mirrors of registries, and those that speak plain HTTP.
+    /// Registry mirrors, and registries that use plain HTTP.
     pub registries: Vec<endpoint::Endpoint>,
-    /// The binary that is executed as `pod-shim` and stands in the built-in image.
+    /// The binary that runs as `pod-shim` and that the built-in image contains.
     pub binary: PathBuf,
 }
 
-/// What a worker is made of.
+/// The settings and interfaces from which [`Agent::new`] builds an agent.
 pub struct AgentParts {
-    /// Its name, as its certificate says it.
+    /// The node name, as in the node's certificate.
     pub node: String,
     /// Link addresses of members.
     pub members: Vec<String>,
     pub sessions: Arc<dyn Sessions>,
     pub machine: Machine,
+    pub meter: Arc<dyn ResourceMeter>,
     pub runtime: Arc<dyn Runtime>,
-    /// `None` where pods share the machine's network.
+    /// `None` if pods share the host network.
     pub network: Option<Arc<dyn PodNetwork>>,
     pub services: Arc<dyn Services>,
     pub routes: Arc<dyn Routes>,
     pub names: Arc<dyn Names>,
     pub volumes: Arc<dyn Volumes>,
-    /// Where the logs of containers stand.
+    /// The directory of container logs.
     pub logs: PathBuf,
 }
 
-/// A worker that is ready to connect.
+/// An agent that is ready to connect.
 pub struct Agent {
-    /// Held as long as the agent lives: two in one directory would undo each other's work.
+    /// Locks the agent's directory: two agents in one directory would undo each other's work.
     _lock: Option<std::fs::File>,
     members: Vec<String>,
     sessions: Arc<dyn Sessions>,
-    /// `None`: nobody renews the node's certificate.
+    /// `None`: the node's certificate is not renewed.
     renewal: Option<Arc<Renewal>>,
-    /// What runs the pods: shown to people.
+    /// The name of the container runtime, for display.
     pub runtime: String,
-    tools: Arc<PodInterfaces>,
-    ground: Ground,
+    interfaces: Arc<PodInterfaces>,
+    network: NetworkInterfaces,
+    meter: Arc<dyn ResourceMeter>,
     machine: Machine,
 }
 
 impl Agent {
-    /// Joins if this directory never did, and opens what the pods are run with.
+    /// Joins the cluster unless the directory already has an identity, then opens the runtime, the network and the
+    /// volumes.
     ///
     /// # Errors
-    /// In one line that says what to mend.
+    /// One line that tells the operator what to fix.
     pub fn open(config: &Config) -> BoxFuture<'_, Result<Self, String>> {
         Box::pin(async move {
-            directory(&config.dir)?;
-            let dir = config.dir.canonicalize().map_err(|why| format!("{}: {why}", config.dir.display()))?;
-            let lock = lock(&dir)?;
-            let kept = enter(config, &dir).await?;
-            let endpoint = Endpoint::dial(&kept.identity()).map_err(|why| why.to_string())?;
-            let towards = match kept.members.first() {
+            create_private_dir(&config.dir)?;
+            let dir = config.dir.canonicalize().map_err(|error| format!("{}: {error}", config.dir.display()))?;
+            let lock = lock_dir(&dir)?;
+            let identity = load_or_join(config, &dir).await?;
+            let endpoint = Endpoint::dial(&identity.identity()).map_err(|error| error.to_string())?;
+            let towards = match identity.members.first() {
                 Some(address) => tokio::net::lookup_host(address).await.ok().and_then(|mut found| found.next()),
                 None => None,
             };
-            let machine = Machine::look(towards, &dir);
-            let pods = pod_network(&kept.node, &dir).with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
-            let Opened { runtime, network, cni } =
-                runtime(pods, &config.runtime, &dir, &config.binary, &config.registries).await?;
+            let machine = Machine::detect(towards, &dir);
+            let pods = pod_network(&identity.node, &dir).with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
+            let OpenedRuntime { runtime, network, cni } =
+                open_runtime(pods, &config.runtime, &dir, &config.binary, &config.registries).await?;
             if network.is_some() {
-                // Rules exist before the first pod does. This directory tells `purge` to look for them.
-                directory(&dir.join("network"))?;
+                // nftables rules exist before the first pod does. This directory tells `purge` to remove them.
+                create_private_dir(&dir.join("network"))?;
             }
-            let (network, routes) = paths(network, cni, &kept, &dir, &machine.ip, config.pod_routes);
-            let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
-            let names = names(&kept.node, &dir, &config.binary, &runtime.about());
+            let (network, routes) = open_network(network, cni, &identity, &dir, &machine.ip, config.pod_routes);
+            let services =
+                open_service_proxy(&identity.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
+            let names = open_dns(&identity.node, &dir, &config.binary, &runtime.about());
             let agent = Self::new(AgentParts {
-                node: kept.node.clone(),
-                members: kept.members.clone(),
+                node: identity.node.clone(),
+                members: identity.members.clone(),
                 sessions: Arc::new(endpoint.clone()),
                 machine,
+                meter: Arc::new(HostMeter { dir: dir.clone() }),
                 runtime,
                 network,
                 services,
@@ -190,258 +198,300 @@ impl Agent {
                 volumes: Arc::new(Directory::new(&dir.join("volumes"))),
                 logs: dir.join("logs"),
             });
-            for lack in agent.tools.runtime.about().lacks {
+            for lack in agent.interfaces.runtime.about().lacks {
                 tracing::warn!("{lack}");
             }
-            let renewal = Some(Arc::new(Renewal::new(&dir, endpoint, kept, config.token.clone())));
+            let renewal = Some(Arc::new(Renewal::new(&dir, endpoint, identity, config.token.clone())));
             Ok(Self { _lock: Some(lock), renewal, ..agent })
         })
     }
 
-    /// A worker on what it is given. It opens nothing: what is touched, is touched through the ports.
+    /// Builds an agent that does its I/O through the given interfaces. Production and the simulator both call it.
     #[must_use]
-    pub fn new(given: AgentParts) -> Self {
-        let AgentParts { node, members, sessions, machine, runtime, network, services, routes, names, volumes, logs } =
-            given;
-        let tools = PodInterfaces { node, runtime, network, volumes, logs };
-        let runtime = tools.runtime.about().name;
-        let ground = Ground { services, routes, names };
-        Self { _lock: None, members, sessions, renewal: None, runtime, tools: Arc::new(tools), ground, machine }
+    pub fn new(parts: AgentParts) -> Self {
+        let AgentParts {
+            node,
+            members,
+            sessions,
+            machine,
+            meter,
+            runtime,
+            network,
+            services,
+            routes,
+            names,
+            volumes,
+            logs,
+        } = parts;
+        let interfaces = PodInterfaces { node, runtime, network, volumes, logs };
+        let runtime = interfaces.runtime.about().name;
+        let network = NetworkInterfaces { network: interfaces.network.clone(), services, routes, names };
+        Self {
+            _lock: None,
+            members,
+            sessions,
+            renewal: None,
+            runtime,
+            interfaces: Arc::new(interfaces),
+            network,
+            meter,
+            machine,
+        }
     }
 
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.tools.node
+        &self.interfaces.node
     }
 
-    /// Serves until it is dropped. Pods go on without it.
+    /// Runs the agent until the future is dropped. Pods keep running after that.
     pub fn run(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (outbox, mut mail) = mpsc::channel::<FromNode>(WORDS_MAX);
-            let (words, heard) = mpsc::channel::<ToNode>(WORDS_MAX);
-            let (happened, happenings) = mpsc::unbounded_channel();
-            if let Some(mut changes) = self.tools.runtime.events() {
-                let happened = happened.clone();
+            let (outbox, mut outgoing) = mpsc::channel::<FromNode>(MESSAGE_QUEUE_MAX);
+            let (inbox, incoming) = mpsc::channel::<ToNode>(MESSAGE_QUEUE_MAX);
+            let (events, event_queue) = mpsc::unbounded_channel();
+            if let Some(mut changes) = self.interfaces.runtime.events() {
+                let events = events.clone();
                 rt::spawn("runtime events", async move {
                     while let Some(uid) = changes.recv().await {
-                        if happened.send(LoopEvent::Changed(uid)).is_err() {
+                        if events.send(LoopEvent::RuntimeChanged(uid)).is_err() {
                             break;
                         }
                     }
                 });
             }
-            let seen = Arc::new(AtomicU64::new(0));
-            let pods =
-                SyncLoop::new(self.tools.clone(), self.ground.clone(), self.machine.clone(), outbox, happened.clone());
-            let working = std::pin::pin!(pods.run(happenings, heard, seen.clone()));
-            let connecting = std::pin::pin!(self.connect(&words, &mut mail, &happened, &seen));
+            let revision = Arc::new(AtomicU64::new(0));
+            let sync_loop = SyncLoop::new(
+                self.interfaces.clone(),
+                self.network.clone(),
+                self.machine.clone(),
+                self.meter.clone(),
+                outbox,
+                events.clone(),
+            );
+            let working = std::pin::pin!(sync_loop.run(event_queue, incoming, revision.clone()));
+            let connecting = std::pin::pin!(self.connect(&inbox, &mut outgoing, &events, &revision));
             futures::future::select(working, connecting).await;
         })
     }
 
-    /// One session after another, for ever.
+    /// Keeps a session with the leader, and reconnects whenever the session ends.
     async fn connect(
         &self,
-        words: &mpsc::Sender<ToNode>,
-        mail: &mut mpsc::Receiver<FromNode>,
-        happened: &UnboundedSender<LoopEvent>,
-        seen: &AtomicU64,
+        inbox: &mpsc::Sender<ToNode>,
+        outgoing: &mut mpsc::Receiver<FromNode>,
+        events: &UnboundedSender<LoopEvent>,
+        revision: &AtomicU64,
     ) {
         let mut addresses = self.members.clone();
-        let (mut turn, mut wait, mut redirects) = (0_usize, RECONNECT_WAIT_FIRST, 0_u32);
+        let (mut next, mut wait, mut redirects) = (0_usize, RECONNECT_WAIT_FIRST, 0_u32);
         loop {
-            let (index, dialled) = dial(&*self.sessions, &addresses, turn).await;
+            let (index, dialled) = dial(&*self.sessions, &addresses, next).await;
             let address = addresses.get(index).cloned().unwrap_or_default();
-            turn = index;
+            next = index;
             let ended = match dialled {
                 Ok(session) => {
                     let streams =
-                        rt::spawn("streams", crate::streams::serve(session.clone(), self.tools.runtime.clone()));
+                        rt::spawn("streams", crate::streams::serve(session.clone(), self.interfaces.runtime.clone()));
                     if let Some(renewal) = self.renewal.clone() {
-                        // It ends with the session.
+                        // This task ends with the session.
                         rt::spawn("certificate", renewal.run(session.clone()));
                     }
-                    let mut linked = false;
-                    let ended = converse(&session, self.name(), seen.load(Ordering::SeqCst), words, mail, || {
-                        tracing::info!(member = address, "linked");
-                        linked = true;
-                        let _ = happened.send(LoopEvent::Linked);
-                    })
-                    .await;
-                    session.close("the agent goes elsewhere");
+                    let mut connected = false;
+                    let ended =
+                        run_session(&session, self.name(), revision.load(Ordering::SeqCst), inbox, outgoing, || {
+                            tracing::info!(member = address, "connected to the leader");
+                            connected = true;
+                            let _ = events.send(LoopEvent::Connected);
+                        })
+                        .await;
+                    session.close("the agent is reconnecting");
                     drop(streams);
-                    if linked {
-                        let _ = happened.send(LoopEvent::Unlinked);
+                    if connected {
+                        let _ = events.send(LoopEvent::Disconnected);
                         (wait, redirects) = (RECONNECT_WAIT_FIRST, 0);
                     }
                     ended
                 }
-                Err(why) => Ended::Broken(why),
+                Err(error) => SessionEnd::Failed(error),
             };
             match ended {
-                Ended::Elsewhere(Some(leader)) if leader != address => {
-                    // The member knows better; it may be one that joined after us.
-                    turn = addresses.iter().position(|known| *known == leader).unwrap_or_else(|| {
+                SessionEnd::Redirected(Some(leader)) if leader != address => {
+                    // Follow the redirect. The leader may have joined after this node, so its address may be new.
+                    next = addresses.iter().position(|known| *known == leader).unwrap_or_else(|| {
                         addresses.push(leader);
                         addresses.len() - 1
                     });
-                    // Members that take each other for the leader must not be asked without a growing pause.
+                    // Back off, because two members may each name the other as the leader.
                     let pause = doubling(REDIRECT_WAIT_FIRST, REDIRECT_WAIT_MAX, redirects);
                     redirects = redirects.saturating_add(1);
                     rt::sleep(Duration::from_millis(pause)).await;
                     continue;
                 }
-                Ended::Elsewhere(_) => {
-                    tracing::debug!(member = address, "this member does not lead and knows nobody who does")
+                SessionEnd::Redirected(_) => {
+                    tracing::debug!(
+                        member = address,
+                        "member is not the leader and knows no leader; trying the next member"
+                    )
                 }
-                Ended::Broken(why @ LinkError::Stranger(_)) => {
-                    tracing::warn!(member = address, %why, "not a member of our cluster")
+                SessionEnd::Failed(error @ LinkError::Stranger(_)) => {
+                    tracing::warn!(member = address, %error, "peer does not belong to this cluster; trying the next member")
                 }
-                Ended::Broken(why) => tracing::info!(member = address, %why, "no session"),
+                SessionEnd::Failed(error) => {
+                    tracing::info!(member = address, %error, "session with the member failed; reconnecting")
+                }
             }
-            turn += 1;
-            // The machines of a cluster do not all come back at the same moment.
+            next += 1;
+            // Jitter keeps all nodes from reconnecting at the same moment.
             let spread = rt::random() % (wait / 2 + 1);
             rt::sleep(Duration::from_millis(wait / 2 + spread)).await;
-            if turn % addresses.len().max(1) == 0 {
+            if next % addresses.len().max(1) == 0 {
                 wait = (wait * 2).min(RECONNECT_WAIT_MAX);
             }
         }
     }
 }
 
-/// Makes the agent's directory. Other users of the machine may not look into it: it holds what pods are told, secrets too, and
-/// the roots of their containers.
-fn directory(dir: &Path) -> Result<(), String> {
+/// Creates the agent's directory with mode 0700, because it holds the pods' Secrets and root file systems.
+fn create_private_dir(dir: &Path) -> Result<(), String> {
     let made = std::fs::create_dir_all(dir)
         .and_then(|()| std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700)));
-    made.map_err(|why| format!("{}: {why}", dir.display()))
+    made.map_err(|error| format!("{}: {error}", dir.display()))
 }
 
-/// One agent a directory.
-fn lock(dir: &Path) -> Result<std::fs::File, String> {
+/// Locks the directory against a second agent.
+fn lock_dir(dir: &Path) -> Result<std::fs::File, String> {
     let path = dir.join("agent.lock");
     let opened = std::fs::OpenOptions::new().create(true).append(true).open(&path);
-    let file = opened.map_err(|why| format!("{}: {why}", path.display()))?;
+    let file = opened.map_err(|error| format!("{}: {error}", path.display()))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(_) => Err(format!("{} is in use by another agent: stop that one, or choose another --dir", dir.display())),
     }
 }
 
-/// Who we are: as kept, or gained with the token.
-async fn enter(config: &Config, dir: &Path) -> Result<Kept, String> {
-    let before = Kept::read(dir)?;
-    let expired = |kept: &Kept| expires(&kept.certificate).is_none_or(|end| end.0 <= rt::wall());
-    if let Some(mut kept) = before.clone() {
-        if kept.node != config.name {
+/// Loads the node's identity. Joins with the token if there is no identity or its certificate has expired.
+async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, String> {
+    let before = NodeIdentity::read(dir)?;
+    let expired = |identity: &NodeIdentity| expires(&identity.certificate).is_none_or(|end| end.0 <= rt::wall());
+    if let Some(mut identity) = before.clone() {
+        if identity.node != config.name {
             return Err(format!(
                 "{} is the directory of node {}, not of {}; choose another --dir",
                 dir.display(),
-                kept.node,
+                identity.node,
                 config.name
             ));
         }
         if let Some(token) = &config.token {
-            let token = Token::parse(token).map_err(|why| why.to_string())?;
-            if token.pin != pin(&kept.authority).map_err(|why| why.to_string())? {
+            let token = Token::parse(token).map_err(|error| error.to_string())?;
+            if token.pin != pin(&identity.authority).map_err(|error| error.to_string())? {
                 return Err(format!(
-                    "{} is the directory of a node of cluster {}, and the token is of another; choose another --dir",
+                    "{} is the directory of a node of cluster {}, but the token belongs to another cluster; choose another --dir",
                     dir.display(),
-                    kept.cluster
+                    identity.cluster
                 ));
             }
         }
         for address in &config.join {
-            if !kept.members.contains(address) {
-                kept.members.push(address.clone());
+            if !identity.members.contains(address) {
+                identity.members.push(address.clone());
             }
         }
-        if !expired(&kept) {
-            return Ok(kept);
+        if !expired(&identity) {
+            return Ok(identity);
         }
     }
     let Some(token) = &config.token else {
-        let why = if before.is_some() {
-            "was away for too long: its certificate has expired"
+        let error = if before.is_some() {
+            "was offline for too long: its certificate has expired"
         } else {
             "has not joined a cluster"
         };
         return Err(format!(
-            "{} {why}; give --join and --token-file (make a token with `rutter token --role node`)",
+            "{} {error}; give --join and --token-file (make a token with `rutter token --role node`)",
             dir.display()
         ));
     };
-    let token = Token::parse(token).map_err(|why| why.to_string())?;
+    let token = Token::parse(token).map_err(|error| error.to_string())?;
     let mut members = config.join.clone();
-    members.extend(before.into_iter().flat_map(|kept| kept.members).filter(|member| !config.join.contains(member)));
-    enter_anew(dir, &config.name, &members, &token, &config.runtime.to_string()).await
+    members.extend(
+        before.into_iter().flat_map(|identity| identity.members).filter(|member| !config.join.contains(member)),
+    );
+    join_cluster(dir, &config.name, &members, &token, &config.runtime.to_string()).await
 }
 
-/// What tells this agent's things on the machine from another's: bridges, links and rules are shared by the whole machine.
-fn mark(node: &str, dir: &Path) -> String {
+/// A short id for the names of this agent's bridges, links and nftables tables. Several agents may share a host.
+fn agent_id(node: &str, dir: &Path) -> String {
     let digest = crate::image::digest_of(format!("{node} {}", dir.display()).as_bytes());
     digest["sha256:".len()..][..8].to_owned()
 }
 
 fn pod_network(node: &str, dir: &Path) -> Bridge {
-    let mark = mark(node, dir);
-    Bridge::new(dir, &mark, &format!("rub{mark}"))
+    let id = agent_id(node, dir);
+    Bridge::new(dir, &id, &format!("rub{id}"))
 }
 
-struct Opened {
+struct OpenedRuntime {
     runtime: Arc<dyn Runtime>,
-    /// `None` where pods share the machine's network, or get theirs without us.
+    /// `None` if pods share the host network, or if the agent does not manage their network.
     network: Option<Arc<Bridge>>,
-    /// From where the runtime has the network of its pods, if it makes it itself.
+    /// The runtime's CNI directories, if the runtime sets up pod networks itself.
     cni: Option<Place>,
 }
 
-async fn runtime(
+async fn open_runtime(
     pods: Bridge,
     choice: &RuntimeChoice,
     dir: &Path,
     binary: &Path,
     registries: &[endpoint::Endpoint],
-) -> Result<Opened, String> {
+) -> Result<OpenedRuntime, String> {
     let root = nix::unistd::geteuid().is_root();
-    let (engine, why) = match choice {
+    let (engine, reason) = match choice {
         RuntimeChoice::Cri(_) if !registries.is_empty() => {
             return Err(
                 "--registry has no effect on a CRI runtime: name mirrors in the runtime's own configuration".into()
             );
         }
         RuntimeChoice::Cri(socket) => {
-            let opened = Cri::open(socket)
-                .await
-                .map_err(|why| format!("{}: {why}; see that the runtime runs there", socket.display()))?;
+            let opened = Cri::open(socket).await.map_err(|error| {
+                format!("{}: {error}; check that the runtime listens on this socket", socket.display())
+            })?;
             let (cni, network) = (opened.cni.clone(), Arc::new(pods));
-            return Ok(Opened { runtime: Arc::new(opened), network: root.then_some(network), cni: Some(cni) });
+            return Ok(OpenedRuntime { runtime: Arc::new(opened), network: root.then_some(network), cni: Some(cni) });
         }
         RuntimeChoice::Oci if !root => {
             return Err("--runtime oci needs root; run as root, or choose --runtime process".into());
         }
         RuntimeChoice::Oci => (Engine::Oci, ""),
         RuntimeChoice::Process => (Engine::Process, "as asked for"),
-        RuntimeChoice::ByItself if root => (Engine::Oci, ""),
-        RuntimeChoice::ByItself => (Engine::Process, "this agent does not run as root"),
+        RuntimeChoice::Auto if root => (Engine::Oci, ""),
+        RuntimeChoice::Auto => (Engine::Process, "this agent does not run as root"),
     };
-    let lacks = if engine == Engine::Process { process::lacks(why) } else { Vec::new() };
+    let lacks = if engine == Engine::Process { process::lacks(reason) } else { Vec::new() };
     let images = Arc::new(Images::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()));
     let network = Arc::new(pods);
     let opened =
-        Embedded::open(dir, binary, engine, images, network.clone(), lacks).await.map_err(|why| why.to_string())?;
-    Ok(Opened { runtime: Arc::new(opened), network: (engine == Engine::Oci).then_some(network), cni: None })
+        Embedded::open(dir, binary, engine, images, network.clone(), lacks).await.map_err(|error| error.to_string())?;
+    Ok(OpenedRuntime { runtime: Arc::new(opened), network: (engine == Engine::Oci).then_some(network), cni: None })
 }
 
-type Paths = (Option<Arc<dyn PodNetwork>>, Arc<dyn Routes>);
+type OpenedNetwork = (Option<Arc<dyn PodNetwork>>, Arc<dyn Routes>);
 
-/// The network of the pods here, and the routes to those of others. `ip`: the machine's own address.
-fn paths(network: Option<Arc<Bridge>>, cni: Option<Place>, kept: &Kept, dir: &Path, ip: &str, means: Means) -> Paths {
+/// Opens the local pod network and the routes to other nodes. `ip` is the host's address.
+fn open_network(
+    network: Option<Arc<Bridge>>,
+    cni: Option<Place>,
+    identity: &NodeIdentity,
+    dir: &Path,
+    ip: &str,
+    means: Means,
+) -> OpenedNetwork {
     let Some(bridge) = network else { return (None, Arc::new(NoRoutes)) };
-    // A CRI runtime may give pods other links than ours.
+    // A CRI runtime may attach pods to another link than the agent's bridge.
     let link = cni.is_none().then(|| bridge.name().to_owned());
-    let others = Arc::new(KernelRoutes::new(&kept.cluster, &mark(&kept.node, dir), ip, means, link));
+    let others = Arc::new(KernelRoutes::new(&identity.cluster, &agent_id(&identity.node, dir), ip, means, link));
     match cni {
         Some(place) => {
             let cni = Arc::new(Cni::new(place, dir, bridge, others));
@@ -451,67 +501,68 @@ fn paths(network: Option<Arc<Bridge>>, cni: Option<Place>, kept: &Kept, dir: &Pa
     }
 }
 
-/// Rules lead to the addresses of pods, whichever runtime gave them; only root writes rules. Pods without addresses of their own share the
-/// machine's network, where a rule for a Service would hold for every program.
-fn services(node: &str, dir: &Path, network: bool, root: bool) -> Arc<dyn Services> {
-    if network && root { Arc::new(Nftables::new(&mark(node, dir), node)) } else { Arc::new(Userspace::new()) }
+/// Chooses the Service proxy. nftables needs root and a pod network: on the host network a Service's rule would apply
+/// to every program.
+fn open_service_proxy(node: &str, dir: &Path, network: bool, root: bool) -> Arc<dyn Services> {
+    if network && root { Arc::new(Nftables::new(&agent_id(node, dir), node)) } else { Arc::new(Userspace::new()) }
 }
 
-/// A name server for pods that have a network of their own. Whoever is not root cannot listen where they ask.
-fn names(node: &str, dir: &Path, binary: &Path, runtime: &About) -> Arc<dyn Names> {
+/// Chooses the DNS server. It needs a pod network, and root to listen on port 53.
+fn open_dns(node: &str, dir: &Path, binary: &Path, runtime: &About) -> Arc<dyn Names> {
     if !runtime.pod_network || !nix::unistd::geteuid().is_root() {
         return Arc::new(NoNames);
     }
-    // A CRI runtime gives its pods addresses of ranges that it was told by others.
+    // A CRI runtime may take pod addresses from a range outside the node's podCIDR.
     Arc::new(name_server(node, dir, binary, runtime.name == "cri"))
 }
 
 fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> Resident {
-    Resident::new(dir, binary, Path::new(RESOLVER), &mark(node, dir), foreign_pods)
+    Resident::new(dir, binary, Path::new(RESOLVER), &agent_id(node, dir), foreign_pods)
 }
 
-/// Ends every pod of the agent whose directory this is, and takes away what it made on the machine: shims, namespaces, links, rules,
-/// mounts. The agent itself must not run. Gives the names of what was ended.
+/// Stops all pods of the agent in `dir` and removes its shims, namespaces, links, rules and mounts. The agent must not
+/// be running.
+/// Returns the names of the removed pods.
 ///
 /// # Errors
-/// In words, if something is still there.
+/// If something could not be removed.
 pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<String>, String>> {
     Box::pin(async move {
-        let dir = dir.canonicalize().map_err(|why| format!("{}: {why}", dir.display()))?;
-        let Some(kept) = Kept::read(&dir)? else { return Ok(Vec::new()) };
-        let _lock = lock(&dir)?;
-        let choice = match kept.runtime.parse() {
+        let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
+        let Some(identity) = NodeIdentity::read(&dir)? else { return Ok(Vec::new()) };
+        let _lock = lock_dir(&dir)?;
+        let choice = match identity.runtime.parse() {
             Ok(choice @ RuntimeChoice::Cri(_)) => choice,
             _ if dir.join("network").exists() => RuntimeChoice::Oci,
             _ => RuntimeChoice::Process,
         };
-        let Opened { runtime, network, cni } =
-            runtime(pod_network(&kept.node, &dir), &choice, &dir, binary, &[]).await?;
-        let (network, routes) = paths(network, cni, &kept, &dir, "", Means::None);
-        let services = services(&kept.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
+        let OpenedRuntime { runtime, network, cni } =
+            open_runtime(pod_network(&identity.node, &dir), &choice, &dir, binary, &[]).await?;
+        let (network, routes) = open_network(network, cni, &identity, &dir, "", Means::None);
+        let services = open_service_proxy(&identity.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
         let volumes = Directory::new(&dir.join("volumes"));
-        let tools = PodInterfaces {
-            node: kept.node.clone(),
+        let interfaces = PodInterfaces {
+            node: identity.node.clone(),
             runtime,
             network: network.clone(),
             volumes: Arc::new(volumes.clone()),
             logs: dir.join("logs"),
         };
-        let views = tools.runtime.list(None).await.map_err(|why| why.to_string())?;
+        let views = interfaces.runtime.list(None).await.map_err(|error| error.to_string())?;
         // A pod may have more than one sandbox.
         let pods = views.into_iter().map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)));
         let pods: BTreeMap<String, String> = pods.collect();
         for uid in pods.keys() {
-            actions::remove(&tools, uid, None).await?;
+            actions::remove(&interfaces, uid, None).await?;
         }
-        for uid in tools.volumes.uids() {
-            tools.volumes.remove(&uid)?;
+        for uid in interfaces.volumes.uids() {
+            interfaces.volumes.remove(&uid)?;
         }
         volumes.release()?;
         services.remove().await?;
         routes.remove().await?;
         if dir.join(resident::DIR).exists() {
-            name_server(&kept.node, &dir, binary, false).remove().await?;
+            name_server(&identity.node, &dir, binary, false).remove().await?;
         }
         if let Some(network) = network {
             network.purge().await;
@@ -528,7 +579,7 @@ mod tests {
 
     #[test]
     fn root_writes_rules_for_pods_of_any_runtime() {
-        let name = |network, root| services("n", Path::new("/"), network, root).name();
+        let name = |network, root| open_service_proxy("n", Path::new("/"), network, root).name();
         assert_eq!([name(true, true), name(true, false)], ["nftables", "userspace"]);
         assert_eq!([name(false, true), name(false, false)], ["userspace", "userspace"]);
     }
@@ -540,7 +591,7 @@ mod tests {
         let mode = |path: &Path| std::fs::metadata(path).expect("is there").permissions().mode() & 0o777;
         std::fs::create_dir(&own).expect("made by an earlier version");
         std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o755)).expect("sets");
-        directory(&own).expect("restricts");
+        create_private_dir(&own).expect("restricts");
         write_file(&file, &"secret").expect("writes");
         assert_eq!((mode(&own), mode(&file)), (0o700, 0o600));
     }

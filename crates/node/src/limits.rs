@@ -1,70 +1,89 @@
-//! Every limit and pace of a worker, in one place. Durations in milliseconds unless the name says otherwise.
+//! All limits and intervals of a node. Durations are in milliseconds unless the name or type says otherwise.
+use std::time::Duration;
 
-/// First wait after a container ended, and the ceiling of the doubling (kubelet's `MaxContainerBackOff`).
+/// The first and the longest back-off before a container restarts (kubelet: `MaxContainerBackOff`).
 pub const RESTART_WAIT_FIRST: u64 = 10_000;
 pub const RESTART_WAIT_MAX: u64 = 300_000;
-/// A container that ran this long starts again from the first wait (kubelet: twice the ceiling).
-pub const RESTART_FORGIVEN_AFTER: u64 = 600_000;
-/// First wait after a failed pull, and its ceiling.
+/// The back-off is reset for a container that ran this long (kubelet: twice the maximum).
+pub const RESTART_BACKOFF_RESET: u64 = 600_000;
+/// The first and the longest back-off after a failed pull.
 pub const PULL_WAIT_FIRST: u64 = 10_000;
 pub const PULL_WAIT_MAX: u64 = 300_000;
-/// Wait after a sandbox, a volume or a container could not be made.
+/// The first and the longest back-off after any other failed action, report or network update.
 pub const MAKE_WAIT_FIRST: u64 = 1_000;
 pub const MAKE_WAIT_MAX: u64 = 60_000;
-/// Seconds of grace where a pod names none.
+/// The default termination grace period.
 pub const GRACE_SECONDS: u64 = 30;
-/// At least this long lies between a container's stop signal and SIGKILL (kubelet: `minimumGracePeriodInSeconds`).
+/// The minimum time between a container's stop signal and SIGKILL (kubelet: `minimumGracePeriodInSeconds`).
 pub const STOP_GRACE_MIN: u64 = 2_000;
-/// Ended attempts of one container that are kept for `logs --previous`.
+/// Runs of one container that are kept, so that `logs --previous` works.
 pub const ATTEMPTS_KEPT: usize = 2;
 /// Bytes of a termination message (kubelet: 4096).
 pub const TERMINATION_MESSAGE_BYTES: usize = 4_096;
-/// Bytes and lines of a log that stand for a termination message (kubelet: 2048 and 80), and bytes before a line's text.
+/// Bytes and lines of a log that serve as a termination message (kubelet: 2048 and 80), and bytes of a log line's
+/// prefix.
 pub const TERMINATION_LOG_BYTES: usize = 2_048;
 pub const TERMINATION_LOG_LINES: usize = 80;
 pub const TERMINATION_LOG_RECORD_MAX: usize = 64;
-/// Processes and threads of one container: OpenShift's default. It keeps a fork bomb from taking all numbers of the machine.
+/// Processes and threads of one container (OpenShift's default). It keeps a fork bomb from using all PIDs of the host.
 pub const CONTAINER_PROCESSES_MAX: i64 = 4_096;
 /// Bytes of a config map or secret file tree in one volume.
 pub const VOLUME_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Between two attempts to reach a member; doubles to the ceiling. A node must find a new leader before it counts as silent there (10 s).
+/// The first and the longest back-off between connection attempts. A node must reach a new leader before that counts it
+/// as silent (10 s).
 pub const RECONNECT_WAIT_FIRST: u64 = 200;
 pub const RECONNECT_WAIT_MAX: u64 = 5_000;
-/// The same between members that name another as the leader.
+/// The first and the longest back-off after a member redirects the agent to the leader.
 pub const REDIRECT_WAIT_FIRST: u64 = 50;
 pub const REDIRECT_WAIT_MAX: u64 = 2_000;
-/// How long the agent waits for one member's answer before it tries the next one beside it (RFC 8305 recommends 250 ms for TCP; a QUIC
-/// handshake takes two round trips more on a bad network).
-pub const CONNECT_STAGGER: std::time::Duration = std::time::Duration::from_millis(500);
-/// Between two pings of a session, and the silence after which it is given up.
-pub const PING_EVERY: u64 = 5_000;
-pub const SILENCE_MAX: u64 = 20_000;
-/// A status that is not acknowledged in this time is said again.
+/// The delay before the agent also tries the next member (RFC 8305 recommends 250 ms for TCP; a QUIC handshake takes
+/// two round trips more on a bad network).
+pub const CONNECT_STAGGER: Duration = Duration::from_millis(500);
+/// A status report that is not acknowledged within this time is sent again.
 pub const REPORT_AGAIN_AFTER: u64 = 10_000;
-/// A service account token that was refused is asked for again after this.
+/// The delay before a refused service account token is requested again.
 pub const TOKEN_ASK_AGAIN: u64 = 5_000;
-/// A service account token is renewed after this time, however long it is good.
+/// A service account token is renewed after this time, even if it is valid for longer.
 pub const TOKEN_AGE_MAX: u64 = 24 * 3_600_000;
-/// Events that one pod may tell at once, and the time after which it may tell one more (client-go's `EventSourceObjectSpamFilter`).
+/// The burst of Events for one object, and the interval between further Events (client-go:
+/// `EventSourceObjectSpamFilter`).
 pub const EVENTS_BURST: u64 = 25;
 pub const EVENT_EVERY: u64 = 300_000;
-/// Between two looks at the runtime of a pod without any event.
+/// The interval between listings of a pod's containers if nothing changes.
 pub const RELIST_EVERY: u64 = 10_000;
-/// Between two looks at containers of a runtime that has no events.
+/// The interval between listings if the runtime does not send events.
 pub const RELIST_WITHOUT_EVENTS: u64 = 1_000;
-/// Between two measurements of the disk that pods with a limit on it take.
+/// The time after which a listing of containers or images is cancelled.
+pub const LIST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause between checks of the runtime and of resource pressure, and how long a check waits for the runtime.
+pub const HEALTH_CHECK_EVERY: Duration = Duration::from_secs(10);
+pub const HEALTH_CHECK_WAIT: Duration = Duration::from_secs(5);
+/// Consecutive failed runtime checks that make the node NotReady. They take 45 s at most.
+pub const HEALTH_FAILURES_MAX: u32 = 3;
+/// The thresholds of `MemoryPressure` and `DiskPressure` (kubelet: the defaults of `evictionHard` for memory and `nodefs`).
+pub const MEMORY_FREE_BYTES_MIN: u64 = 100 << 20;
+pub const DISK_FREE_PERCENT_MIN: u64 = 10;
+pub const INODES_FREE_PERCENT_MIN: u64 = 5;
+/// A disk with this much free is never under pressure. Unlike with a kubelet, a large disk that is 90 % full stays usable.
+pub const DISK_FREE_BYTES_ENOUGH: u64 = 1 << 30;
+pub const INODES_FREE_ENOUGH: u64 = 100_000;
+/// The threshold of `PIDPressure`. The kubelet has no default for it.
+pub const PIDS_FREE_PERCENT_MIN: u64 = 5;
+/// How long a pressure condition stays true after its cause has ended (kubelet: `evictionPressureTransitionPeriod`).
+pub const PRESSURE_TRANSITION_PERIOD: Duration = Duration::from_secs(300);
+/// The interval between disk usage measurements of pods that have a storage limit.
 pub const MEASURE_EVERY: u64 = 10_000;
-/// Between two refreshes of the node's own conditions.
+/// The interval between updates of the Node's status.
 pub const NODE_STATUS_EVERY: u64 = 60_000;
-/// Until the node's own object is said again where the word found no room.
+/// The delay of a Node update after the send queue was full or a health check found a change.
 pub const REGISTER_AGAIN: u64 = 1_000;
 /// Images that a Node lists, and names of each (kubelet: `nodeStatusMaxImages`, `MaxNamesPerImageInNodeStatus`).
 pub const NODE_IMAGES_MAX: usize = 50;
 pub const NODE_IMAGE_NAMES_MAX: usize = 5;
-/// How long after the beginning of a session, and how often then, the agent asks whether its certificate is good, milliseconds.
+/// The delay of a session's first certificate check, and the interval between later checks.
 pub const CERTIFICATE_ASK_FIRST: u64 = 5_000;
 pub const CERTIFICATE_ASK_EVERY: u64 = 600_000;
-/// Pods a node takes.
+/// The node's capacity of pods.
 pub const PODS_MAX: u64 = 110;
 /// Bytes of one frame of an exec stream.
 pub const STREAM_FRAME_MAX: usize = 64 * 1024;
@@ -74,12 +93,12 @@ pub const LOG_LINE_MAX: usize = 16 * 1024;
 pub const LOG_FILE_MAX: u64 = 10 * 1024 * 1024;
 /// Bytes of a manifest or index of an image, and of a token answer.
 pub const MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes of one layer, unpacked bytes of one image, and files in it: what a hostile image may cost.
+/// Bytes of one layer and of one unpacked image, and files in an image. They bound the cost of a hostile image.
 pub const LAYER_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 pub const IMAGE_FILES_MAX: u64 = 2_000_000;
 /// Redirects followed for one blob.
 pub const REDIRECTS_MAX: usize = 5;
-/// How long one HTTP answer of a registry may take to begin.
+/// The timeout for the start of a registry's HTTP response.
 pub const REGISTRY_WAIT: u64 = 30_000;
 /// How long a whole pull may take.
 pub const PULL_TIME_MAX: u64 = 3_600_000;
@@ -89,72 +108,74 @@ pub const UNPACKS_MAX: usize = 4;
 pub const SHIM_WAIT: u64 = 15_000;
 /// How long a port of a pod may take to accept a forwarded connection.
 pub const FORWARD_CONNECT_WAIT: u64 = 5_000;
-/// How long a CRI runtime may take for one call; for a pull; and for an exec, which is told when it has ended.
+/// The timeouts of a CRI call, a CRI pull and a CRI exec. An exec returns only when its command has exited.
 pub const CRI_WAIT: u64 = 120_000;
 pub const CRI_PULL_WAIT: u64 = 1_800_000;
 pub const CRI_EXEC_MAX: u64 = 600_000;
-/// How often a CRI runtime is asked whether it has a network for pods before one of them fails, and the pause between.
+/// How often the agent checks that a CRI runtime's network is ready before a sandbox fails, and the interval.
 pub const CRI_NETWORK_TRIES: u32 = 20;
 pub const CRI_NETWORK_WAIT: u64 = 100;
-/// Bytes of one answer of a CRI runtime: the output of an exec comes in one (kubelet: 16 MiB).
+/// Bytes of one CRI response, which may hold the whole output of an exec (kubelet: 16 MiB).
 pub const CRI_MESSAGE_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of one request to a shim.
 pub const SHIM_REQUEST_MAX: usize = 1024 * 1024;
-/// Changes of services are gathered this long before the rules are written anew.
+/// Changes of Services are collected for this long and then applied together.
 pub const SERVICE_SETTLE: u64 = 50;
-/// Routes to other nodes are looked at again after this long, and a few peers are asked whether they hear us.
+/// The longest time for which changes of routes are collected.
+pub const ROUTES_SETTLE_MAX: u64 = 1_000;
+/// The interval at which routes to other nodes are checked and a few peers are pinged.
 pub const ROUTES_EVERY: u64 = 30_000;
-/// How long a peer may not hear us before that is said.
+/// How long a peer may leave pings unanswered before the agent reports it.
 pub const ROUTES_SILENT: u64 = 5_000;
 /// How long a failed pull is shown as `ErrImagePull` before it is shown as `ImagePullBackOff`.
 pub const ERROR_SHOWN: u64 = 2_000;
-/// Bytes of an answer to an HTTP probe that are read.
+/// Bytes of an HTTP probe's response that are read.
 pub const PROBE_BODY_MAX: usize = 10 * 1024;
-/// Words to and from a member that wait to be handled.
-pub const WORDS_MAX: usize = 1_024;
-/// Seconds for which a client stays with its endpoint where the service does not say (API: three hours).
+/// Messages in each of the queues to and from the leader.
+pub const MESSAGE_QUEUE_MAX: usize = 1_024;
+/// The default timeout of session affinity (Kubernetes: three hours).
 pub const SERVICE_AFFINITY_SECONDS: u64 = 10_800;
-/// Endpoints of a service among which rules choose; among more, a map does.
+/// Up to this many endpoints of a Service get an nftables rule each. A map chooses among more.
 pub const SERVICE_CHOICES_BY_RULE: usize = 32;
-/// Letters of a service's own name in the names of its chains.
+/// Characters of a Service's name in the names of its chains.
 pub const SERVICE_NAME_SHOWN: usize = 100;
-/// Flows of UDP that are cut after one change of services, at most: each is a process.
+/// UDP conntrack flows that are deleted after one change of Services. Each deletion starts a process.
 pub const SERVICE_FLOWS_CUT_MAX: usize = 256;
 /// How long an endpoint may take to accept a forwarded connection before the next is tried.
 pub const SERVICE_CONNECT_WAIT: u64 = 3_000;
-/// Wait after a port could not accept (no more files).
+/// The pause after `accept` failed, for example for lack of file descriptors.
 pub const SERVICE_ACCEPT_WAIT: u64 = 50;
-/// Connections forwarded at once without root.
+/// Concurrent connections of the userspace proxy.
 pub const SERVICE_FORWARDS_MAX: usize = 4_096;
-/// Streams of members served at once; a session allows a few more, so that the refusal can be said.
+/// Concurrent streams from members. A session allows a few more, so that the agent can send a refusal.
 pub const STREAMS_MAX: usize = 240;
-/// How long the head of a stream may take to arrive, and a refusal to be taken.
+/// The timeout for receiving a stream's header, and for sending a refusal.
 pub const STREAM_HEAD_WAIT: u64 = 10_000;
 /// A stream on which no byte moves for this long is ended (kubelet's `streamingConnectionIdleTimeout`).
 pub const STREAM_IDLE_MAX: u64 = 4 * 3_600_000;
-/// How long a client may still send to a port that has said its last word.
+/// How long a client may keep sending after a forwarded port has closed its side.
 pub const STREAM_LINGER: u64 = 10_000;
-/// Between two looks at the end of a log that is followed, and between two looks at whether its container still runs.
+/// The intervals at which a followed log is polled for new lines, and its container for its state.
 pub const LOG_FOLLOW_EVERY: u64 = 100;
 pub const LOG_STATE_EVERY: u64 = 1_000;
-/// Bytes of one line that are held until its last piece comes; what is longer goes out in pieces.
+/// Bytes of a partial log line that are buffered. A longer line is sent in pieces.
 pub const LOG_JOIN_MAX: usize = 1024 * 1024;
-/// How long another name server may take before the next one is asked; how long its answer is passed on without asking again, at most; and how
-/// long while no server answers.
+/// The timeout for one upstream DNS server; the longest time that its answer is cached; and how long a stale answer is
+/// used while no server responds.
 pub const DNS_UPSTREAM_WAIT: u64 = 2_000;
 pub const DNS_FRESH_MAX: u64 = 30_000;
 pub const DNS_STALE_MAX: u64 = 3_600_000;
-/// Answers of other name servers that are kept.
+/// Upstream answers in the DNS cache.
 pub const DNS_KEPT_MAX: usize = 1_000;
-/// Questions that are passed on at the same time, of all clients and of one.
+/// Concurrent forwarded DNS queries, of all clients and of one client.
 pub const DNS_ASKED_MAX: usize = 1_000;
 pub const DNS_ASKED_BY_ONE_MAX: usize = 200;
-/// TCP connections to the name server at once, and how long one may be silent.
+/// Concurrent TCP connections to the DNS server, and their idle timeout.
 pub const DNS_CONNECTIONS_MAX: usize = 200;
 pub const DNS_IDLE_MAX: u64 = 10_000;
-/// How often, and how long apart, it is looked whether the machine has the address at which pods ask for names, before that is told.
+/// How often the agent checks that the host has the DNS server's address before it starts the server, and the interval.
 pub const DNS_ADDRESS_LOOKS: u32 = 30;
 pub const DNS_ADDRESS_EVERY: u64 = 100;
-/// Between two attempts to start the name server, the first of them and the ceiling.
+/// The first and the longest back-off between starts of the DNS server.
 pub const DNS_START_WAIT_FIRST: u64 = 500;
 pub const DNS_START_WAIT_MAX: u64 = 10_000;

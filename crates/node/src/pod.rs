@@ -1,15 +1,15 @@
-//! One pod, purely: what it asks for, what is seen of it, what to do, and what to say of it. No room here touches the world.
+//! The pure logic of one pod: its spec, its observed state, the next actions, and its status. These modules do no I/O.
 pub mod admission;
 pub mod backoff;
 pub mod env;
 #[cfg(test)]
-mod fields;
+mod field_coverage;
 pub mod observed;
 pub mod plan;
 pub mod probe;
-pub mod refusal;
 pub mod resources;
 pub mod spec;
 pub mod status;
 pub mod storage;
+pub mod unsupported;
 pub mod volume_files;

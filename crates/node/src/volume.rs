@@ -9,10 +9,11 @@ pub(crate) mod subpath;
 
 use crate::pod::env::{self, Sources};
 use crate::pod::spec::{Container, Pod, Volume, VolumeMount};
-use crate::pod::storage::Used;
+use crate::pod::storage::DiskUsage;
 use crate::pod::volume_files;
 use crate::runtime::{Mount, Propagation};
 use crate::usage;
+use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ pub trait Volumes: Send + Sync {
     ///
     /// # Errors
     /// In Kubernetes' words, naming the volume: a source is missing, a host path is not of its type, a kind is not supported.
-    fn make(&self, pod: &Pod, sources: &Sources) -> Result<(), String>;
+    fn set_up<'a>(&'a self, pod: &'a Pod, sources: &'a Sources) -> BoxFuture<'a, Result<(), String>>;
     /// What is mounted into `container`, outer targets first. `environment`: the container's, for `subPathExpr`.
     ///
     /// # Errors
@@ -40,7 +41,7 @@ pub trait Volumes: Send + Sync {
     /// Pods that have something here.
     fn uids(&self) -> Vec<String>;
     /// What the pod has on the disk: volumes that are its own, and its containers' logs in directories below `logs`.
-    fn used(&self, pod: &Pod, logs: &Path) -> Used;
+    fn used(&self, pod: &Pod, logs: &Path) -> DiskUsage;
     /// Takes the logs of a pod's containers away. None are fine.
     ///
     /// # Errors
@@ -72,10 +73,12 @@ impl Directory {
     fn home(&self, uid: &str) -> Result<PathBuf, String> {
         part(uid).map(|uid| self.dir.join(uid))
     }
-}
 
-impl Volumes for Directory {
-    fn make(&self, pod: &Pod, sources: &Sources) -> Result<(), String> {
+    /// The blocking form of [`Volumes::set_up`].
+    ///
+    /// # Errors
+    /// As [`Volumes::set_up`].
+    pub fn make(&self, pod: &Pod, sources: &Sources) -> Result<(), String> {
         let home = self.home(&pod.metadata.uid)?;
         if pod.spec.volumes.is_empty() {
             return Ok(());
@@ -87,6 +90,12 @@ impl Volumes for Directory {
             made.map_err(|why| format!("MountVolume.SetUp failed for volume \"{}\" : {why}", volume.name))?;
         }
         Ok(())
+    }
+}
+
+impl Volumes for Directory {
+    fn set_up<'a>(&'a self, pod: &'a Pod, sources: &'a Sources) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move { self.make(pod, sources) })
     }
 
     fn mounts(&self, pod: &Pod, container: &Container, environment: &[(String, String)]) -> Result<Vec<Mount>, String> {
@@ -168,12 +177,12 @@ impl Volumes for Directory {
         uids
     }
 
-    fn used(&self, pod: &Pod, logs: &Path) -> Used {
+    fn used(&self, pod: &Pod, logs: &Path) -> DiskUsage {
         let own = |volume: &&Volume| volume.empty_dir.as_ref().is_some_and(|empty| empty.medium.is_empty());
         let volumes = pod.spec.volumes.iter().filter(own).map(|volume| volume.name.clone());
         let containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
         let of = |dir: &Path, name: String| (name.clone(), usage::bytes(&dir.join(name)));
-        Used {
+        DiskUsage {
             volumes: self
                 .home(&pod.metadata.uid)
                 .map_or_else(|_| BTreeMap::new(), |home| volumes.map(|name| of(&home, name)).collect()),
@@ -208,7 +217,7 @@ fn made_of_files(volume: &Volume) -> bool {
 }
 
 fn make_one(pod: &Pod, volume: &Volume, sources: &Sources, place: &Path) -> Result<(), String> {
-    if let Some(files) = volume_files::make(pod, volume, sources)? {
+    if let Some(files) = volume_files::render(pod, volume, sources)? {
         if volume.secret.is_some() || volume.projected.is_some() {
             atomic_writer::keep_off_disk(place)?;
         }

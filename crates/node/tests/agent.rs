@@ -1,4 +1,4 @@
-//! An agent with a runtime and volumes of this machine, and a member that only says what the test has it say.
+//! Tests the agent with a real runtime and real volumes against a scripted member.
 
 use crate::ground::Ground;
 use futures::future::{Either, select};
@@ -9,6 +9,7 @@ use link::peer::Peer;
 use link::session::{Doing, Session};
 use link::sessions::{IncomingSession, Sessions};
 use node::agent::machine::Machine;
+use node::agent::pressure::HostMeter;
 use node::agent::{Agent, AgentParts};
 use node::dns::NoNames;
 use node::network::routes::NoRoutes;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// Where the agent dials; the member's ends of the sessions go to the test.
+/// Accepts the agent's connections and passes the member's end of each session to the test.
 struct Members(UnboundedSender<Session>);
 
 impl Sessions for Members {
@@ -44,6 +45,7 @@ fn agent(ground: &Ground, runtime: Arc<dyn Runtime>) -> (Agent, UnboundedReceive
         members: vec!["m".into()],
         sessions: Arc::new(Members(dialled)),
         machine: Machine::default(),
+        meter: Arc::new(HostMeter { dir: ground.dir().into() }),
         runtime,
         network: None,
         services: Arc::new(Userspace::new()),
@@ -63,28 +65,28 @@ fn set(resource: &str, object: &Value) -> ToNode {
 async fn files_of_the_downward_api_follow_the_pods_labels() {
     let ground = match Ground::process() {
         Ok(ground) => ground,
-        Err(why) => return eprintln!("SKIPPED: {why}"),
+        Err(error) => return eprintln!("SKIPPED: {error}"),
     };
     let runtime: Arc<dyn Runtime> = ground.open().await.expect("opens").into();
     let (agent, mut sessions) = agent(&ground, runtime.clone());
     let member = async {
         let session = sessions.recv().await.expect("a session");
-        let (mut say, mut hear) = session.accept().await.expect("a stream");
-        assert!(matches!(hear.json().await, Ok(Some(FromNode::Hello { .. }))));
+        let (mut sender, mut receiver) = session.accept().await.expect("a stream");
+        assert!(matches!(receiver.json().await, Ok(Some(FromNode::Hello { .. }))));
         let welcome = ToNode::Welcome { member: "m".into(), full: true, cluster_domain: "cluster.local".into() };
         let mut pod = json!({"metadata": {"namespace": "d", "name": "p", "uid": "labels-1", "labels": {"a": "1"}}, "spec": {
             "containers": [{"name": "c", "image": "localhost/none:1", "imagePullPolicy": "Never"}], "volumes": [{"name": "info",
             "downwardAPI": {"items": [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}}]}});
         let node =
             json!({"metadata": {"name": "n"}, "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "1"}}});
-        for word in [welcome, set("nodes", &node), set("pods", &pod), ToNode::Through { revision: 1 }] {
-            say.json(&word).await.expect("says it");
+        for message in [welcome, set("nodes", &node), set("pods", &pod), ToNode::Through { revision: 1 }] {
+            sender.json(&message).await.expect("sends");
         }
         let labels = ground.dir().join("volumes/labels-1/info/labels");
-        let first = comes(&labels, "a=\"1\"").await;
+        let first = wait_for_text(&labels, "a=\"1\"").await;
         pod["metadata"]["labels"]["a"] = "2".into();
-        say.json(&set("pods", &pod)).await.expect("says it");
-        (first, comes(&labels, "a=\"2\"").await)
+        sender.json(&set("pods", &pod)).await.expect("sends");
+        (first, wait_for_text(&labels, "a=\"2\"").await)
     };
     let shown = match select(pin!(member), pin!(agent.run())).await {
         Either::Left((shown, _)) => shown,
@@ -97,7 +99,7 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
 }
 
 /// Whether the file has this text within 10 s.
-async fn comes(file: &Path, text: &str) -> bool {
+async fn wait_for_text(file: &Path, text: &str) -> bool {
     for _ in 0..400 {
         if std::fs::read_to_string(file).is_ok_and(|found| found == text) {
             return true;

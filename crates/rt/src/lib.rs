@@ -4,5 +4,5 @@ pub mod process;
 mod runtime;
 pub use runtime::{
     Gone, Instant, JoinHandle, Sleep, World, blocking, enter, from_std, now, random, sleep, sleep_until, spawn,
-    spawn_thread, timeout, to_std, unique, wall,
+    spawn_may_block, spawn_thread, timeout, to_std, unique, wall,
 };

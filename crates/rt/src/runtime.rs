@@ -164,6 +164,36 @@ pub fn blocking<T: Send + 'static>(name: &'static str, work: impl FnOnce() -> T 
     JoinHandle(receive)
 }
 
+/// Starts a task whose future may make blocking system calls. Each poll runs on the blocking pool, so the task delays no other task, and
+/// it holds no thread while it waits. In a simulation it is an ordinary task.
+pub fn spawn_may_block<T: Send + 'static>(
+    name: &'static str,
+    future: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    struct Woken(tokio::sync::Notify);
+    impl std::task::Wake for Woken {
+        fn wake(self: std::sync::Arc<Self>) {
+            self.0.notify_one();
+        }
+    }
+    if world().is_some() {
+        return spawn(name, future);
+    }
+    let (send, receive) = tokio::sync::oneshot::channel();
+    let mut task: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(async move { _ = send.send(future.await) });
+    tokio::spawn(async move {
+        let woken = std::sync::Arc::new(Woken(tokio::sync::Notify::new()));
+        loop {
+            let waker = Waker::from(woken.clone());
+            let poll = move || task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending().then_some(task);
+            let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else { return };
+            task = unfinished;
+            woken.0.notified().await;
+        }
+    });
+    JoinHandle(receive)
+}
+
 /// Runs a future on a thread of its own: for one that blocks all its life, as a log's writer does. In a simulation it is a
 /// task like any other.
 ///
@@ -342,5 +372,19 @@ mod tests {
         assert!(now().since(before) >= Duration::from_millis(5) && wall() > 1_700_000_000_000);
         assert_ne!(unique(), unique());
         assert!(spawn("dies", async { panic!("on purpose") }).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_task_that_blocks_does_not_delay_a_runtime_with_one_thread() {
+        let (started, has_started) = tokio::sync::oneshot::channel();
+        let (release, released) = std::sync::mpsc::channel();
+        let task = spawn_may_block("blocks", async move {
+            sleep(Duration::from_millis(5)).await;
+            started.send(()).expect("the test waits");
+            released.recv_timeout(Duration::from_secs(20))
+        });
+        has_started.await.expect("the task continues after its sleep");
+        release.send(7).expect("the task is still blocked");
+        assert_eq!(task.await.ok(), Some(Ok(7)));
     }
 }

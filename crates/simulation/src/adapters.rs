@@ -1,5 +1,6 @@
 //! Simulated implementations of the interfaces to disk, network, container runtime and volumes.
 pub mod disk;
+pub mod host_faults;
 pub mod machine;
 pub mod network;
 pub mod pod_network;

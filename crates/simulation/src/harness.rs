@@ -366,7 +366,8 @@ impl Harness {
             services: Arc::new(worker.services.clone()),
             routes: Arc::new(worker.routes.clone()),
             names: Arc::new(worker.names.clone()),
-            volumes: Arc::new(worker.volumes.clone()),
+            volumes: Arc::new(worker.volumes.with_faults(worker.machine.faults())),
+            meter: Arc::new(worker.machine.faults()),
             logs: "logs".into(),
         };
         node::agent::Agent::new(given).run().await;

@@ -6,6 +6,7 @@ use api::object::Object;
 use api::object::key::Key;
 use api::revision::Revision;
 use bytes::Bytes;
+use controllers::cluster_dns::is_slice_of_other_node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;
@@ -163,7 +164,7 @@ impl Feed {
         match &*object.key.resource {
             PODS => object.facet.field("spec.nodeName") == Some(&*self.node),
             NODES => *object.key.name == *self.node,
-            resource if SHARED.contains(&resource) => true,
+            resource if SHARED.contains(&resource) => !is_slice_of_other_node(object, &self.node),
             _ => self.counts.contains_key(&object.key) || object.key == dns_settings(),
         }
     }

@@ -1,70 +1,82 @@
-//! Does one action of a pod's plan, through the ports. It decides nothing and remembers nothing: what came of it goes back to
-//! the pods' loop.
-use super::credentials;
+//! Performs one action of a pod's plan through the runtime and volume interfaces. Each action runs in its own task and
+//! returns its result to the sync loop.
+mod credentials;
+mod prober;
+mod runtime_spec;
+
 use super::events::Event;
-use super::prober;
-use super::resolver::{self, Cluster};
-use super::runtime_spec::{self, Start, log_dir};
+use super::resolver::{self, PodDefaults};
 use crate::image::reference::Reference;
 use crate::limits::STOP_GRACE_MIN;
 use crate::network::PodNetwork;
 use crate::pod::env::{self, Sources};
 use crate::pod::plan::Action;
-use crate::pod::probe::{self, Kind};
-use crate::pod::refusal::{Abilities, refusal};
+use crate::pod::probe::{self, ProbeKind};
 use crate::pod::spec::{Container, Pod};
-use crate::pod::storage::Used;
+use crate::pod::storage::DiskUsage;
+use crate::pod::unsupported::{NodeFeatures, find_unsupported};
 use crate::runtime::{ImageInfo, Runtime, RuntimeError, SandboxSpec};
 use crate::volume::Volumes;
+use runtime_spec::{StartOptions, log_dir};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// What pods are run with.
+/// The interfaces that run pods.
 pub(crate) struct PodInterfaces {
     pub(crate) node: String,
     pub(crate) runtime: Arc<dyn Runtime>,
-    /// `None` where pods share the machine's network.
+    /// `None` if pods share the host network.
     pub(crate) network: Option<Arc<dyn PodNetwork>>,
     pub(crate) volumes: Arc<dyn Volumes>,
     pub(crate) logs: PathBuf,
 }
 
-/// One action with all that it needs to know.
+impl PodInterfaces {
+    /// Gives the node's podCIDR to the pod network. May block.
+    pub(crate) fn set_pod_cidr(&self, cidr: &str) {
+        if let Some(Err(error)) = self.network.as_ref().map(|network| network.set_range(cidr)) {
+            tracing::warn!(cidr, error, "cannot use the node's podCIDR; new pods get no address");
+        }
+    }
+}
+
+/// An action and its inputs.
 pub(crate) struct ActionRequest {
     pub(crate) pod: Arc<Pod>,
     pub(crate) action: Action,
     pub(crate) sources: Sources,
-    pub(crate) cluster: Cluster,
+    pub(crate) defaults: PodDefaults,
+    pub(crate) pod_cidr: Option<String>,
     /// The pod's sandbox and address, if it has them.
     pub(crate) sandbox: String,
     pub(crate) ip: String,
-    /// What people are told of it, pod by uid.
-    pub(crate) tell: UnboundedSender<(String, Event)>,
+    /// Receives Kubernetes Events, each with the pod's uid.
+    pub(crate) events: UnboundedSender<(String, Event)>,
 }
 
-/// An image that is on the machine.
+/// An image that is present on the node.
 #[derive(Debug)]
-pub(crate) struct Here {
+pub(crate) struct PresentImage {
     pub(crate) id: String,
-    /// It came just now.
+    /// This action pulled the image.
     pub(crate) pulled: bool,
 }
 
-/// What came of an action.
+/// The result of an action.
 #[derive(Debug)]
 pub(crate) enum ActionResult {
     Volumes(Result<(), String>),
     Sandbox(Result<(), RuntimeError>),
-    Image(String, Result<Here, RuntimeError>),
+    Image(String, Result<PresentImage, RuntimeError>),
     Started(String, Result<(), RuntimeError>),
     Discarded(String, Result<(), RuntimeError>),
     Probed {
         container: String,
         id: String,
-        kind: Kind,
+        kind: ProbeKind,
         answer: Result<(), String>,
     },
     Resized(String, Result<(), RuntimeError>),
@@ -75,9 +87,9 @@ pub(crate) enum ActionResult {
     Removed(Result<(), String>),
 }
 
-/// What the plan calls an action that is under way (`Seen::busy`); a stop is in `Seen::stopping` instead.
+/// The key of a running action in `Observed::busy`. A stop is recorded in `Observed::stopping` instead.
 #[must_use]
-pub(crate) fn mark(action: &Action) -> Option<String> {
+pub(crate) fn busy_key(action: &Action) -> Option<String> {
     Some(match action {
         Action::Volumes => "volumes".into(),
         Action::RunSandbox { .. } | Action::StopSandbox { .. } => "sandbox".into(),
@@ -93,118 +105,137 @@ pub(crate) fn mark(action: &Action) -> Option<String> {
 }
 
 impl ActionResult {
-    /// What people are told if it failed. Images, containers and probes tell it themselves, with what they know of it.
-    fn failure(&self) -> Option<Event> {
-        let killing = |why: &dyn std::fmt::Display| format!("error killing pod: {why}");
+    /// The Event for a failed action. Pulls, container starts and probes record their own, more detailed Events.
+    fn failure_event(&self) -> Option<Event> {
+        let killing = |error: &dyn std::fmt::Display| format!("error killing pod: {error}");
         let (reason, message) = match self {
-            Self::Volumes(Err(why)) => ("FailedMount", why.clone()),
-            Self::Sandbox(Err(why)) => ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {why}")),
-            Self::Stopped(_, Err(why)) | Self::SandboxStopped(Err(why)) => ("FailedKillPod", killing(why)),
-            Self::Removed(Err(why)) => ("FailedKillPod", killing(why)),
+            Self::Volumes(Err(error)) => ("FailedMount", error.clone()),
+            Self::Sandbox(Err(error)) => ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}")),
+            Self::Stopped(_, Err(error)) | Self::SandboxStopped(Err(error)) => ("FailedKillPod", killing(error)),
+            Self::Removed(Err(error)) => ("FailedKillPod", killing(error)),
             _ => return None,
         };
         Some(Event::warning(reason, "", message))
     }
 }
 
-pub(crate) async fn perform(tools: Arc<PodInterfaces>, job: ActionRequest) -> ActionResult {
-    let finished = act(&tools, &job).await;
-    if let Some(event) = finished.failure() {
-        job.say(event);
+pub(crate) async fn perform(interfaces: Arc<PodInterfaces>, request: ActionRequest) -> ActionResult {
+    let result = dispatch(&interfaces, &request).await;
+    if let Some(event) = result.failure_event() {
+        request.record_event(event);
     }
-    finished
+    result
 }
 
-async fn act(tools: &PodInterfaces, job: &ActionRequest) -> ActionResult {
-    let runtime = &*tools.runtime;
-    match &job.action {
-        Action::Volumes => ActionResult::Volumes(volumes(tools, job).await),
+async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> ActionResult {
+    let runtime = &*interfaces.runtime;
+    match &request.action {
+        Action::Volumes => ActionResult::Volumes(set_up_volumes(interfaces, request).await),
         Action::RunSandbox { attempt } => {
+            // The task that applies a new podCIDR may not have run yet.
+            request.pod_cidr.iter().for_each(|cidr| interfaces.set_pod_cidr(cidr));
             if *attempt > 0 {
                 let message = "Pod sandbox changed, it will be killed and re-created.";
-                job.say(Event::normal("SandboxChanged", "", message.into()));
+                request.record_event(Event::normal("SandboxChanged", "", message.into()));
             }
-            for cut in resolver::of(&job.pod, &job.cluster).1 {
-                job.say(Event::warning("DNSConfigForming", "", cut));
+            for warning in resolver::pod_dns(&request.pod, &request.defaults).1 {
+                request.record_event(Event::warning("DNSConfigForming", "", warning));
             }
-            ActionResult::Sandbox(match runtime_spec::sandbox(&job.pod, *attempt, &tools.logs, &job.cluster) {
-                Ok(spec) => run_sandbox(runtime, spec).await,
-                Err(why) => Err(RuntimeError::Config(why)),
-            })
+            ActionResult::Sandbox(
+                match runtime_spec::sandbox(&request.pod, *attempt, &interfaces.logs, &request.defaults) {
+                    Ok(spec) => run_sandbox(runtime, spec).await,
+                    Err(error) => Err(RuntimeError::Config(error)),
+                },
+            )
         }
-        Action::Image { container } => ActionResult::Image(container.clone(), image(tools, job, container).await),
-        Action::Start { container, attempt, level } => {
-            ActionResult::Started(container.clone(), start(tools, job, container, *attempt, *level).await)
+        Action::Image { container } => {
+            ActionResult::Image(container.clone(), ensure_image(interfaces, request, container).await)
         }
+        Action::Start { container, attempt, level } => ActionResult::Started(
+            container.clone(),
+            start_container(interfaces, request, container, *attempt, *level).await,
+        ),
         Action::Discard { id } => ActionResult::Discarded(id.clone(), runtime.remove(id).await),
         Action::RemoveSandbox { id } => ActionResult::Discarded(id.clone(), runtime.remove_sandbox(id).await),
         Action::Probe { container, id, kind } => {
-            let answer = ask(tools, job, container, id, *kind).await;
+            let answer = run_probe(interfaces, request, container, id, *kind).await;
             ActionResult::Probed { container: container.clone(), id: id.clone(), kind: *kind, answer }
         }
-        Action::PreStop { container, id, grace, why } => {
-            job.say(Event::normal("Killing", container, format!("Stopping container {container}: {why}")));
-            pre_stop(tools, job, container, id, *grace).await;
+        Action::PreStop { container, id, grace, reason } => {
+            request.record_event(Event::normal(
+                "Killing",
+                container,
+                format!("Stopping container {container}: {reason}"),
+            ));
+            run_pre_stop_hook(interfaces, request, container, id, *grace).await;
             ActionResult::PreStopped(id.clone())
         }
-        Action::Stop { container, id, grace, why } => {
-            if !why.is_empty() {
-                job.say(Event::normal("Killing", container, format!("Stopping container {container}: {why}")));
+        Action::Stop { container, id, grace, reason } => {
+            if !reason.is_empty() {
+                request.record_event(Event::normal(
+                    "Killing",
+                    container,
+                    format!("Stopping container {container}: {reason}"),
+                ));
             }
             ActionResult::Stopped(id.clone(), runtime.stop(id, *grace).await)
         }
         Action::Resize { id, limits } => ActionResult::Resized(id.clone(), runtime.resize(id, *limits).await),
         Action::StopSandbox { id } => ActionResult::SandboxStopped(runtime.stop_sandbox(id).await),
-        Action::Remove => ActionResult::Removed(remove(tools, &job.pod.metadata.uid, Some(&job.pod)).await),
+        Action::Remove => {
+            ActionResult::Removed(remove(interfaces, &request.pod.metadata.uid, Some(&request.pod)).await)
+        }
     }
 }
 
-/// Makes a pod's sandbox. A sandbox before it that was lost still holds its address and host ports: it is stopped first.
+/// Creates a pod's sandbox. Earlier sandboxes are stopped first, because they still hold their addresses and host
+/// ports.
 async fn run_sandbox(runtime: &dyn Runtime, spec: SandboxSpec) -> Result<(), RuntimeError> {
-    for lost in runtime.list(Some(&spec.uid)).await? {
-        runtime.stop_sandbox(&lost.id).await?;
+    for old in runtime.list(Some(&spec.uid)).await? {
+        runtime.stop_sandbox(&old.id).await?;
     }
     runtime.run_sandbox(spec).await.map(drop)
 }
 
-/// What the pod takes of the disk.
-pub(crate) async fn used(tools: &Arc<PodInterfaces>, pod: &Arc<Pod>) -> Used {
-    let (shelf, of, logs) = (tools.clone(), pod.clone(), log_dir(&tools.logs, pod));
-    let measured = rt::blocking("disk usage", move || shelf.volumes.used(&of, &logs)).await;
-    let mut used = measured.unwrap_or_default();
-    match tools.runtime.written(&pod.metadata.uid).await {
+/// Measures the pod's disk usage.
+pub(crate) async fn disk_usage(interfaces: &PodInterfaces, pod: &Pod) -> DiskUsage {
+    let mut used = interfaces.volumes.used(pod, &log_dir(&interfaces.logs, pod));
+    match interfaces.runtime.written(&pod.metadata.uid).await {
         Ok(written) => written.into_iter().for_each(|(name, bytes)| *used.containers.entry(name).or_insert(0) += bytes),
-        Err(why) => tracing::warn!(pod = pod.metadata.name, %why, "the disk usage of containers is not known"),
+        Err(error) => {
+            tracing::warn!(pod = pod.metadata.name, %error, "measuring the disk usage of containers failed; counting only volumes and logs")
+        }
     }
     used
 }
 
-/// Takes away everything of the pod `uid`. What still runs gets its stop signal and the shortest grace period.
+/// Removes the pod's containers, sandboxes and volumes, and its logs if `pod` is given. Running containers get the
+/// minimum grace period.
 ///
 /// # Errors
-/// In words, with what is still there.
-pub(crate) async fn remove(tools: &PodInterfaces, uid: &str, pod: Option<&Pod>) -> Result<(), String> {
-    let runtime = &*tools.runtime;
-    let views = runtime.list(Some(uid)).await.map_err(|why| why.to_string())?;
+/// If something could not be removed.
+pub(crate) async fn remove(interfaces: &PodInterfaces, uid: &str, pod: Option<&Pod>) -> Result<(), String> {
+    let runtime = &*interfaces.runtime;
+    let views = runtime.list(Some(uid)).await.map_err(|error| error.to_string())?;
     let running = views.iter().flat_map(|view| &view.containers);
     let running = running.filter(|container| container.started.is_some() && container.end.is_none());
-    // What does not stop is killed with its sandbox.
+    // A container that does not stop is killed with its sandbox.
     futures::future::join_all(running.map(|container| runtime.stop(&container.id, STOP_GRACE_MIN))).await;
     for view in views {
-        runtime.stop_sandbox(&view.id).await.map_err(|why| why.to_string())?;
-        runtime.remove_sandbox(&view.id).await.map_err(|why| why.to_string())?;
+        runtime.stop_sandbox(&view.id).await.map_err(|error| error.to_string())?;
+        runtime.remove_sandbox(&view.id).await.map_err(|error| error.to_string())?;
     }
-    tools.volumes.remove(uid)?;
+    interfaces.volumes.remove(uid)?;
     if let Some(pod) = pod {
-        tools.volumes.remove_logs(&log_dir(&tools.logs, pod))?;
+        interfaces.volumes.remove_logs(&log_dir(&interfaces.logs, pod))?;
     }
     Ok(())
 }
 
 impl ActionRequest {
-    fn say(&self, event: Event) {
-        // Nobody listens any more when the agent ends.
-        let _ = self.tell.send((self.pod.metadata.uid.clone(), event));
+    fn record_event(&self, event: Event) {
+        // The receiver is closed when the agent stops.
+        let _ = self.events.send((self.pod.metadata.uid.clone(), event));
     }
 
     fn container(&self, name: &str) -> Result<&Container, RuntimeError> {
@@ -212,167 +243,189 @@ impl ActionRequest {
     }
 }
 
-async fn volumes(tools: &PodInterfaces, job: &ActionRequest) -> Result<(), String> {
+async fn set_up_volumes(interfaces: &PodInterfaces, request: &ActionRequest) -> Result<(), String> {
     let mut images = BTreeMap::new();
-    for (volume, source) in job.pod.spec.volumes.iter().filter_map(|volume| Some((volume, volume.image.as_ref()?))) {
-        let layers = tools.runtime.layers(&source.reference).await;
+    for (volume, source) in request.pod.spec.volumes.iter().filter_map(|volume| Some((volume, volume.image.as_ref()?)))
+    {
+        let layers = interfaces.runtime.layers(&source.reference).await;
         let layers =
-            layers.map_err(|why| format!("MountVolume.SetUp failed for volume \"{}\" : {why}", volume.name))?;
+            layers.map_err(|error| format!("MountVolume.SetUp failed for volume \"{}\" : {error}", volume.name))?;
         images.insert(source.reference.clone(), layers);
     }
     match images.is_empty() {
-        true => tools.volumes.make(&job.pod, &job.sources),
-        false => tools.volumes.make(&job.pod, &Sources { images, ..job.sources.clone() }),
+        true => interfaces.volumes.set_up(&request.pod, &request.sources).await,
+        false => interfaces.volumes.set_up(&request.pod, &Sources { images, ..request.sources.clone() }).await,
     }
 }
 
-/// `name`: a container's, or `volume/NAME`.
-async fn image(tools: &PodInterfaces, job: &ActionRequest, name: &str) -> Result<Here, RuntimeError> {
-    let volume = name.strip_prefix("volume/").and_then(|name| job.pod.spec.volumes.iter().find(|one| one.name == name));
+/// Makes an image present, following its pull policy. `name` is a container's name, or `volume/NAME`.
+async fn ensure_image(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
+    name: &str,
+) -> Result<PresentImage, RuntimeError> {
+    let volume =
+        name.strip_prefix("volume/").and_then(|name| request.pod.spec.volumes.iter().find(|one| one.name == name));
     let (name, image, policy) = match volume.and_then(|volume| volume.image.as_ref()) {
         Some(source) => ("", source.reference.as_str(), source.pull_policy.as_str()),
         None => {
-            let container = job.container(name)?;
+            let container = request.container(name)?;
             (name, container.image.as_str(), container.image_pull_policy.as_str())
         }
     };
     let inspected = match Reference::parse(image) {
-        Ok(_) => tools.runtime.image(image).await,
-        Err(why) => Err(RuntimeError::InvalidImage(why)),
+        Ok(_) => interfaces.runtime.image(image).await,
+        Err(error) => Err(RuntimeError::InvalidImage(error)),
     };
-    let here = inspected.inspect_err(|why| {
-        job.say(Event::warning("InspectFailed", name, format!("Failed to inspect image \"{image}\": {why}")));
+    let present = inspected.inspect_err(|error| {
+        request.record_event(Event::warning(
+            "InspectFailed",
+            name,
+            format!("Failed to inspect image \"{image}\": {error}"),
+        ));
     })?;
-    match (policy, here) {
+    match (policy, present) {
         ("Always", _) | (_, None) if policy != "Never" => {}
-        (_, Some(here)) => {
+        (_, Some(present)) => {
             let message = format!("Container image \"{image}\" already present on machine");
-            job.say(Event::normal("Pulled", name, message));
-            return Ok(Here { id: here.id, pulled: false });
+            request.record_event(Event::normal("Pulled", name, message));
+            return Ok(PresentImage { id: present.id, pulled: false });
         }
         (_, None) => {
             let message = format!("Container image \"{image}\" is not present with pull policy of Never");
-            job.say(Event::warning("ErrImageNeverPull", name, message.clone()));
+            request.record_event(Event::warning("ErrImageNeverPull", name, message.clone()));
             return Err(RuntimeError::Config(message));
         }
     }
-    job.say(Event::normal("Pulling", name, format!("Pulling image \"{image}\"")));
-    match pull(tools, job, name, image).await {
-        Ok(here) => {
-            job.say(Event::normal(
+    request.record_event(Event::normal("Pulling", name, format!("Pulling image \"{image}\"")));
+    match pull(interfaces, request, name, image).await {
+        Ok(present) => {
+            request.record_event(Event::normal(
                 "Pulled",
                 name,
-                format!("Successfully pulled image \"{image}\". Image size: {} bytes.", here.bytes),
+                format!("Successfully pulled image \"{image}\". Image size: {} bytes.", present.bytes),
             ));
-            Ok(Here { id: here.id, pulled: true })
+            Ok(PresentImage { id: present.id, pulled: true })
         }
-        Err(why) => {
-            job.say(Event::warning("Failed", name, format!("Failed to pull image \"{image}\": {why}")));
-            Err(why)
+        Err(error) => {
+            request.record_event(Event::warning("Failed", name, format!("Failed to pull image \"{image}\": {error}")));
+            Err(error)
         }
     }
 }
 
-/// Pulls with each of the credentials that the pod's secrets hold for the image, until one is accepted; without any, as nobody.
-async fn pull(tools: &PodInterfaces, job: &ActionRequest, name: &str, image: &str) -> Result<ImageInfo, RuntimeError> {
+/// Tries each matching credential of the pod's pull Secrets until one works. Without credentials the pull is anonymous.
+async fn pull(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
+    name: &str,
+    image: &str,
+) -> Result<ImageInfo, RuntimeError> {
     let reference = Reference::parse(image).map_err(RuntimeError::InvalidImage)?;
-    let found = credentials::of(&job.pod, &job.sources.secrets, &reference);
+    let found = credentials::find(&request.pod, &request.sources.secrets, &reference);
     if !found.missing.is_empty() {
         let message = format!(
             "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",
             found.missing.join(", ")
         );
-        job.say(Event::warning("FailedToRetrieveImagePullSecret", name, message));
+        request.record_event(Event::warning("FailedToRetrieveImagePullSecret", name, message));
     }
     let mut tries = found.credentials.into_iter().map(Some);
-    let mut last = tools.runtime.pull(image, tries.next().flatten()).await;
+    let mut last = interfaces.runtime.pull(image, tries.next().flatten()).await;
     for credentials in tries {
         if last.is_ok() {
             break;
         }
-        last = tools.runtime.pull(image, credentials).await;
+        last = interfaces.runtime.pull(image, credentials).await;
     }
     last
 }
 
-async fn start(
-    tools: &PodInterfaces,
-    job: &ActionRequest,
+async fn start_container(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
     name: &str,
     attempt: u32,
     level: u32,
 ) -> Result<(), RuntimeError> {
-    let made = begin(tools, job, name, attempt, level).await;
-    if let Err(why) = &made {
-        job.say(Event::warning("Failed", name, format!("Error: {why}")));
+    let result = create_and_start(interfaces, request, name, attempt, level).await;
+    if let Err(error) = &result {
+        request.record_event(Event::warning("Failed", name, format!("Error: {error}")));
     }
-    made
+    result
 }
 
-async fn begin(
-    tools: &PodInterfaces,
-    job: &ActionRequest,
+async fn create_and_start(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
     name: &str,
     attempt: u32,
     level: u32,
 ) -> Result<(), RuntimeError> {
-    let container = job.container(name)?;
-    let abilities = Abilities {
+    let container = request.container(name)?;
+    let features = NodeFeatures {
         se_linux: Path::new("/sys/fs/selinux/enforce").exists(),
-        recursive_read_only: tools.runtime.about().name != "cri",
+        recursive_read_only: interfaces.runtime.about().name != "cri",
     };
-    if let Some(why) = refusal(&job.pod, container, abilities) {
-        return Err(RuntimeError::Config(why));
+    if let Some(error) = find_unsupported(&request.pod, container, features) {
+        return Err(RuntimeError::Config(error));
     }
-    let mut env = env::make(&job.pod, container, &job.sources).map_err(RuntimeError::Config)?;
+    let mut env = env::resolve(&request.pod, container, &request.sources).map_err(RuntimeError::Config)?;
     if Reference::parse(&container.image).is_ok_and(|reference| reference.is_builtin()) {
-        // The built-in page names its pod and node.
-        for (name, value) in [("POD_NAME", &job.pod.metadata.name), ("NODE_NAME", &tools.node)] {
+        // The built-in image's web page shows the names of its pod and node.
+        for (name, value) in [("POD_NAME", &request.pod.metadata.name), ("NODE_NAME", &interfaces.node)] {
             if !env.iter().any(|(known, _)| known == name) {
                 env.push((name.into(), value.clone()));
             }
         }
     }
-    let mounts = tools.volumes.mounts(&job.pod, container, &env).map_err(RuntimeError::Config)?;
-    let start = Start { attempt, level, env, mounts, cluster: &job.cluster };
-    let spec = runtime_spec::container(&job.pod, container, start);
-    let id = tools.runtime.create(&job.sandbox, spec).await?;
-    // A container that cannot start has ended: the runtime keeps it with the reason `StartError`, and its restart policy decides.
-    tools.runtime.start(&id).await?;
+    let mounts = interfaces.volumes.mounts(&request.pod, container, &env).map_err(RuntimeError::Config)?;
+    let start = StartOptions { attempt, level, env, mounts, defaults: &request.defaults };
+    let spec = runtime_spec::container(&request.pod, container, start);
+    let id = interfaces.runtime.create(&request.sandbox, spec).await?;
+    // A container that cannot start counts as exited with the reason `StartError`, and its restart policy applies.
+    interfaces.runtime.start(&id).await?;
     // The embedded runtime mounts the container's root only when it starts.
-    job.say(Event::normal("Created", name, format!("Created container: {name}")));
-    job.say(Event::normal("Started", name, format!("Started container {name}")));
+    request.record_event(Event::normal("Created", name, format!("Created container: {name}")));
+    request.record_event(Event::normal("Started", name, format!("Started container {name}")));
     if let Some(hook) = &container.lifecycle.post_start
-        && let Err(why) = prober::handle(&*tools.runtime, container, &id, &job.ip, hook).await
+        && let Err(error) = prober::run_handler(&*interfaces.runtime, container, &id, &request.ip, hook).await
     {
-        job.say(Event::warning("FailedPostStartHook", name, format!("PostStartHook failed: {why}")));
-        tools.runtime.stop(&id, (job.pod.grace_seconds() * 1_000).max(STOP_GRACE_MIN)).await?;
+        request.record_event(Event::warning("FailedPostStartHook", name, format!("PostStartHook failed: {error}")));
+        interfaces.runtime.stop(&id, (request.pod.grace_seconds() * 1_000).max(STOP_GRACE_MIN)).await?;
     }
     Ok(())
 }
 
-async fn ask(tools: &PodInterfaces, job: &ActionRequest, name: &str, id: &str, kind: Kind) -> Result<(), String> {
-    let container = job.container(name).map_err(|why| why.to_string())?;
-    let Some(asked) = kind.of(container) else { return Ok(()) };
-    let answer = prober::ask(&*tools.runtime, container, id, &job.ip, asked, probe::patience(asked)).await;
-    if let Err(why) = &answer {
-        let mut word = kind.name().to_owned();
-        word[..1].make_ascii_uppercase();
-        job.say(Event::warning("Unhealthy", name, format!("{word} probe failed: {why}")));
+async fn run_probe(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
+    name: &str,
+    id: &str,
+    kind: ProbeKind,
+) -> Result<(), String> {
+    let container = request.container(name).map_err(|error| error.to_string())?;
+    let Some(handler) = kind.of(container) else { return Ok(()) };
+    let answer =
+        prober::run_probe(&*interfaces.runtime, container, id, &request.ip, handler, probe::timeout_ms(handler)).await;
+    if let Err(error) = &answer {
+        let mut title = kind.name().to_owned();
+        title[..1].make_ascii_uppercase();
+        request.record_event(Event::warning("Unhealthy", name, format!("{title} probe failed: {error}")));
     }
     answer
 }
 
-async fn pre_stop(tools: &PodInterfaces, job: &ActionRequest, name: &str, id: &str, grace: u64) {
-    let Some(container) = job.pod.container(name) else { return };
+async fn run_pre_stop_hook(interfaces: &PodInterfaces, request: &ActionRequest, name: &str, id: &str, grace: u64) {
+    let Some(container) = request.pod.container(name) else { return };
     let Some(hook) = &container.lifecycle.pre_stop else { return };
-    let asked = prober::handle(&*tools.runtime, container, id, &job.ip, hook);
-    let why = match rt::timeout(Duration::from_millis(grace), asked).await {
+    let handler = prober::run_handler(&*interfaces.runtime, container, id, &request.ip, hook);
+    let error = match rt::timeout(Duration::from_millis(grace), handler).await {
         Some(Ok(())) => return,
-        Some(Err(why)) => why,
+        Some(Err(error)) => error,
         None => format!("it did not end within the grace period of {} s", grace / 1_000),
     };
-    job.say(Event::warning("FailedPreStopHook", name, format!("PreStopHook failed: {why}")));
+    request.record_event(Event::warning("FailedPreStopHook", name, format!("PreStopHook failed: {error}")));
 }
 
 #[cfg(test)]
@@ -390,10 +443,10 @@ mod tests {
             (ActionResult::Removed(Err("no".into())), Some("FailedKillPod")),
             (ActionResult::Volumes(Ok(())), None),
         ];
-        for (finished, reason) in table {
-            assert_eq!(finished.failure().as_ref().map(|event| &*event.reason), reason, "{finished:?}");
+        for (result, reason) in table {
+            assert_eq!(result.failure_event().as_ref().map(|event| &*event.reason), reason, "{result:?}");
         }
-        let event = ActionResult::Volumes(Err("configmap \"x\" not found".into())).failure();
+        let event = ActionResult::Volumes(Err("configmap \"x\" not found".into())).failure_event();
         assert!(event.is_some_and(|event| event.message.contains("\"x\"")));
     }
 }

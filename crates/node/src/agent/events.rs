@@ -1,5 +1,5 @@
-//! Kubernetes Events that a worker has to tell of its pods. Pure, but for the memory of what was told before: it counts, and holds
-//! back a pod of which too much is told, as a kubelet's event recorder does (client-go, `EventCorrelator`).
+//! Builds the Kubernetes Events of a node and its pods. Counts repeated Events and limits their rate for each object
+//! (client-go: `EventCorrelator`). Pure.
 use crate::limits::{EVENT_EVERY, EVENTS_BURST};
 use crate::pod::spec::{Container, Pod};
 use api::revision::Millis;
@@ -7,17 +7,17 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// Different events of one machine that are remembered for counting.
+/// The number of distinct Events whose counts are kept.
 const REMEMBERED_MAX: usize = 1_024;
 
-/// One thing that happened to a pod.
+/// An Event about a pod or the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Event {
     /// `Normal` or `Warning`.
     pub(crate) kind: &'static str,
     pub(crate) reason: Cow<'static, str>,
     pub(crate) message: String,
-    /// The container it is about; empty: the pod.
+    /// The container's name; empty if the Event is about the whole pod.
     pub(crate) container: String,
 }
 
@@ -33,7 +33,7 @@ impl Event {
     }
 }
 
-/// The containers that have begun to wait before their next start or pull: those that `status` shows so and `before` did not.
+/// `BackOff` Events for the containers that are in back-off in `status` and were not in `before`.
 #[must_use]
 pub(crate) fn back_offs(before: Option<&Value>, status: &Value) -> Vec<Event> {
     let mut events = Vec::new();
@@ -56,29 +56,30 @@ pub(crate) fn back_offs(before: Option<&Value>, status: &Value) -> Vec<Event> {
     events
 }
 
-/// What was told, to tell it again with a count.
+/// Counts and rate-limits Events.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct EventRecorder {
     counts: BTreeMap<String, (u64, u64)>,
-    /// By the pod's uid: when it may have told as many events as it has, one each `EVENT_EVERY`.
-    spent: BTreeMap<String, u64>,
+    /// By object uid: the time at which its token bucket is full again.
+    full_at: BTreeMap<String, u64>,
 }
 
-impl Told {
-    /// Whether the pod may tell one more event: `EVENTS_BURST` at once, then one each `EVENT_EVERY`.
-    fn may_tell(&mut self, uid: &str, now: u64) -> bool {
-        self.spent.retain(|_, until| *until > now);
-        let until = self.spent.get(uid).copied().unwrap_or(now) + EVENT_EVERY;
-        let may = until <= now + EVENTS_BURST * EVENT_EVERY;
-        if may {
-            self.spent.insert(uid.to_owned(), until);
+impl EventRecorder {
+    /// Takes a token from the object's bucket, which holds `EVENTS_BURST` and gains one each `EVENT_EVERY`.
+    fn take_token(&mut self, uid: &str, now: u64) -> bool {
+        self.full_at.retain(|_, until| *until > now);
+        let until = self.full_at.get(uid).copied().unwrap_or(now) + EVENT_EVERY;
+        let allowed = until <= now + EVENTS_BURST * EVENT_EVERY;
+        if allowed {
+            self.full_at.insert(uid.to_owned(), until);
         }
-        may
+        allowed
     }
 
-    /// The Event object; `None` if too much was told of the pod. The same event of the same pod has the same name, a higher count
-    /// and a later time; those that were held back are counted.
-    pub(crate) fn object(&mut self, node: &str, pod: &Pod, event: &Event, now: u64) -> Option<Value> {
+    /// The Event object for a pod; `None` if it is rate-limited. A repeated Event keeps its name and gets a higher
+    /// count and a later time.
+    /// Dropped Events are counted too.
+    pub(crate) fn pod_event(&mut self, node: &str, pod: &Pod, event: &Event, now: u64) -> Option<Value> {
         let meta = &pod.metadata;
         let among = |list: &[Container]| list.iter().any(|one| one.name == event.container);
         let list = match () {
@@ -91,26 +92,26 @@ impl Told {
         if !event.container.is_empty() {
             involved["fieldPath"] = format!("spec.{list}{{{}}}", event.container).into();
         }
-        self.about(node, &involved, event, now)
+        self.build(node, &involved, event, now)
     }
 
-    /// The same about the node itself. As kubelets do it gives the node's name for its uid, and tells it in the namespace `default`.
-    pub(crate) fn of_node(&mut self, node: &str, event: &Event, now: u64) -> Option<Value> {
-        self.about(node, &json!({"apiVersion": "v1", "kind": "Node", "name": node, "uid": node}), event, now)
+    /// The Event object for the node. As in the kubelet, the uid is the node's name and the namespace is `default`.
+    pub(crate) fn node_event(&mut self, node: &str, event: &Event, now: u64) -> Option<Value> {
+        self.build(node, &json!({"apiVersion": "v1", "kind": "Node", "name": node, "uid": node}), event, now)
     }
 
-    fn about(&mut self, node: &str, involved: &Value, event: &Event, now: u64) -> Option<Value> {
-        let text = |member: &str| involved[member].as_str().unwrap_or_default();
+    fn build(&mut self, node: &str, involved: &Value, event: &Event, now: u64) -> Option<Value> {
+        let text = |field: &str| involved[field].as_str().unwrap_or_default();
         let Event { kind, reason, message, container } = event;
-        let mark = crate::image::digest_of(format!("{} {reason} {container} {message}", text("uid")).as_bytes());
-        let name = format!("{}.{}", text("name"), &mark["sha256:".len()..][..16]);
+        let digest = crate::image::digest_of(format!("{} {reason} {container} {message}", text("uid")).as_bytes());
+        let name = format!("{}.{}", text("name"), &digest["sha256:".len()..][..16]);
         if self.counts.len() >= REMEMBERED_MAX && !self.counts.contains_key(&name) {
             self.counts.clear();
         }
         let (first, count) = self.counts.entry(name.clone()).or_insert((now, 0));
         *count += 1;
         let (first, count) = (*first, *count);
-        if !self.may_tell(text("uid"), now) {
+        if !self.take_token(text("uid"), now) {
             return None;
         }
         let namespace = involved["namespace"].as_str().unwrap_or("default");
@@ -135,39 +136,39 @@ mod tests {
 
     #[test]
     fn the_same_event_counts() {
-        let mut told = Told::default();
+        let mut recorder = EventRecorder::default();
         let event = Event::warning("BackOff", "c", "again".into());
-        let first = told.object("n", &pod(), &event, 1_000).expect("the first event");
-        let second = told.object("n", &pod(), &event, 9_000).expect("the second event");
+        let first = recorder.pod_event("n", &pod(), &event, 1_000).expect("the first event");
+        let second = recorder.pod_event("n", &pod(), &event, 9_000).expect("the second event");
         assert_eq!((&first["metadata"]["name"], &first["count"]), (&second["metadata"]["name"], &json!(1)));
         assert_eq!((&second["count"], &second["firstTimestamp"]), (&json!(2), &first["firstTimestamp"]));
         assert_eq!(second["involvedObject"]["fieldPath"], "spec.containers{c}");
     }
 
     #[test]
-    fn a_pod_that_tells_something_each_second_is_held_back() {
-        let mut told = Told::default();
+    fn frequent_events_are_rate_limited() {
+        let mut recorder = EventRecorder::default();
         let event = Event::warning("Unhealthy", "c", "no answer".into());
-        let hour = (0..3_600).filter_map(|second| told.object("n", &pod(), &event, 1_000_000 + second * 1_000));
+        let hour = (0..3_600).filter_map(|second| recorder.pod_event("n", &pod(), &event, 1_000_000 + second * 1_000));
         let counts: Vec<u64> = hour.filter_map(|event| event["count"].as_u64()).collect();
         assert_eq!(counts.len(), 25 + 11, "{counts:?}");
         assert!(counts[24] == 25 && counts[25] > 250, "those that were held back are counted: {counts:?}");
         let mut other = pod();
         other.metadata.uid = "v".into();
-        assert!(told.object("n", &other, &event, 4_600_000).is_some(), "another pod is not held back");
+        assert!(recorder.pod_event("n", &other, &event, 4_600_000).is_some(), "another pod is not held back");
     }
 
     #[test]
-    fn a_back_off_is_told_when_it_begins() {
+    fn a_back_off_is_recorded_when_it_begins() {
         let status = |reason: &str, message: &str| {
             json!({"initContainerStatuses": [], "containerStatuses": [
                 {"name": "a", "state": {"running": {}}},
                 {"name": "c", "state": {"waiting": {"reason": reason, "message": message}}}]})
         };
         let (first, second) = (status("CrashLoopBackOff", "back-off 10s"), status("CrashLoopBackOff", "back-off 20s"));
-        let told = vec![Event::warning("BackOff", "c", "back-off 10s".into())];
-        assert_eq!(back_offs(None, &first), told);
-        assert_eq!(back_offs(Some(&status("ContainerCreating", "")), &first), told);
+        let expected = vec![Event::warning("BackOff", "c", "back-off 10s".into())];
+        assert_eq!(back_offs(None, &first), expected);
+        assert_eq!(back_offs(Some(&status("ContainerCreating", "")), &first), expected);
         assert!(back_offs(Some(&first), &first).is_empty());
         assert_eq!(back_offs(Some(&first), &second).len(), 1);
         assert_eq!(back_offs(None, &status("ImagePullBackOff", "x"))[0].kind, "Normal");

@@ -1,4 +1,4 @@
-//! Facts of a machine: cores, memory, kernel, addresses, resolver. It reads and never changes anything.
+//! Reads static facts about the host: cores, memory, kernel, address and resolver (kubelet: `MachineInfo`).
 use crate::runtime::Dns;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -11,53 +11,55 @@ pub struct Machine {
     pub system: String,
     pub machine_id: String,
     pub boot_id: String,
-    /// The address by which others reach it.
+    /// The address at which other nodes reach this host.
     pub ip: String,
     pub resolver: Dns,
 }
 
 impl Machine {
-    /// `towards`: an address of a member; ours is the one from which it is reached. `dir`: where pods' things are kept.
+    /// Reads the facts. The host's address is the source address for `towards`, a member. The disk is the one that
+    /// holds `dir`.
     #[must_use]
-    pub fn look(towards: Option<SocketAddr>, dir: &std::path::Path) -> Self {
+    pub fn detect(towards: Option<SocketAddr>, dir: &std::path::Path) -> Self {
         let text = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
         let release = text("/etc/os-release");
         let pretty = release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux");
         Self {
             cores: std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64),
-            memory_bytes: memory(&text("/proc/meminfo")),
+            memory_bytes: meminfo_bytes(&text("/proc/meminfo"), "MemTotal:").unwrap_or(0),
             disk_bytes: nix::sys::statvfs::statvfs(dir).map_or(0, |disk| disk.blocks() * disk.fragment_size()),
             kernel: text("/proc/sys/kernel/osrelease"),
             system: pretty.trim_matches('"').to_owned(),
             machine_id: text("/etc/machine-id"),
             boot_id: text("/proc/sys/kernel/random/boot_id"),
-            ip: address(towards).to_string(),
-            resolver: resolver(&text("/etc/resolv.conf")),
+            ip: source_address(towards).to_string(),
+            resolver: parse_resolv_conf(&text("/etc/resolv.conf")),
         }
     }
 }
 
-fn memory(text: &str) -> u64 {
-    let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
+/// The value of the line of `/proc/meminfo` that starts with `label`.
+pub(super) fn meminfo_bytes(text: &str, label: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(label));
     let kib = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse::<u64>().ok());
-    kib.unwrap_or(0) * 1_024
+    Some(kib? * 1_024)
 }
 
-/// Where the kernel would send from; on a machine of its own, an address that pods can reach too.
-fn address(towards: Option<SocketAddr>) -> IpAddr {
+/// The source address for `towards`. If that is a loopback address, returns one that pods can reach instead.
+fn source_address(towards: Option<SocketAddr>) -> IpAddr {
     let from = |to: SocketAddr| {
         let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
         socket.connect(to).ok()?;
         Some(socket.local_addr().ok()?.ip())
     };
     let found = towards.and_then(from).filter(|ip| !ip.is_loopback());
-    found.or_else(interface).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
+    found.or_else(interface_address).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
-/// The first address of an interface that is not the loopback and not one of ours.
-fn interface() -> Option<IpAddr> {
+/// The first IPv4 address of an interface that is neither the loopback nor a container bridge.
+fn interface_address() -> Option<IpAddr> {
     let all = nix::ifaddrs::getifaddrs().ok()?;
-    // The loopback has the node's address among its pods.
+    // The loopback interface also has the node's address in the podCIDR.
     let ours = |name: &str| {
         name.starts_with("lo") || name.starts_with("ru") || name.starts_with("br-") || name.starts_with("docker")
     };
@@ -67,7 +69,7 @@ fn interface() -> Option<IpAddr> {
         .map(IpAddr::V4)
 }
 
-fn resolver(text: &str) -> Dns {
+fn parse_resolv_conf(text: &str) -> Dns {
     let mut dns = Dns::default();
     for line in text.lines() {
         let mut words = line.split_whitespace();
@@ -88,9 +90,9 @@ mod tests {
 
     #[test]
     fn files_of_the_machine_are_read() {
-        assert_eq!(memory("MemTotal:       1024 kB\nMemFree: 1 kB"), 1 << 20);
-        let dns = resolver("# x\nnameserver 10.0.0.1\nsearch a.b c\noptions ndots:5 edns0\n");
+        assert_eq!(meminfo_bytes("MemTotal:       1024 kB\nMemFree: 1 kB", "MemTotal:"), Some(1 << 20));
+        let dns = parse_resolv_conf("# x\nnameserver 10.0.0.1\nsearch a.b c\noptions ndots:5 edns0\n");
         assert_eq!((dns.servers.len(), dns.searches.len(), dns.options.len()), (1, 2, 2));
-        assert_eq!(memory("nothing"), 0);
+        assert_eq!(meminfo_bytes("nothing", "MemTotal:"), None);
     }
 }

@@ -1,90 +1,122 @@
-//! The part of the cluster that this node has been told of. Words in, changes out; it never asks and never acts.
+//! The node's copy of the objects and routes that the leader has sent to it, like the store of an informer. Pure.
+use crate::network::address::Range;
+use crate::network::routes::Route;
 use crate::pod::env::Sources;
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+/// The resource name under which the leader sends the routes to other nodes.
+pub(crate) const ROUTES: &str = "routes";
+pub(crate) const ENDPOINT_SLICES: &str = "endpointslices.discovery.k8s.io";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Name {
+pub(crate) struct ObjectKey {
     pub(crate) resource: String,
     pub(crate) namespace: String,
     pub(crate) name: String,
 }
 
-impl Name {
+impl ObjectKey {
     #[must_use]
     pub(crate) fn new(resource: &str, namespace: &str, name: &str) -> Self {
         Self { resource: resource.into(), namespace: namespace.into(), name: name.into() }
-    }
-
-    fn of(resource: &str, object: &Value) -> Self {
-        let text = |member: &str| object["metadata"][member].as_str().unwrap_or_default();
-        Self::new(resource, text("namespace"), text("name"))
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct ObjectCache {
-    objects: BTreeMap<Name, Value>,
-    /// While everything is being told anew: what has been named so far. What is not named in the end is gone.
-    named: Option<BTreeSet<Name>>,
-    /// The last revision up to which everything has been told.
-    pub(crate) seen: u64,
+    objects: BTreeMap<ObjectKey, Value>,
+    /// By node name. There is one for each node of the cluster, so they are stored parsed.
+    routes: BTreeMap<String, (Range, Ipv4Addr)>,
+    /// During a full resync: the keys that the leader has not sent again yet.
+    unconfirmed: BTreeSet<ObjectKey>,
+    /// The cache has all changes up to this revision.
+    pub(crate) revision: u64,
+}
+
+/// `{"metadata": {"name": "n1"}, "range": "10.244.1.0/24", "address": "192.0.2.7"}`
+#[derive(Deserialize)]
+struct RouteMessage {
+    metadata: RouteMetadata,
+    range: String,
+    address: Ipv4Addr,
+}
+
+#[derive(Deserialize)]
+struct RouteMetadata {
+    name: String,
 }
 
 impl ObjectCache {
-    /// A session begins.
-    pub(crate) fn begin(&mut self, full: bool) {
-        self.named = full.then(BTreeSet::new);
+    /// With `full`, the leader sends all objects again. Otherwise it sends only changes.
+    pub(crate) fn begin_session(&mut self, full: bool) {
+        let routes = self.routes.keys().map(|node| ObjectKey::new(ROUTES, "", node));
+        self.unconfirmed = if full { self.objects.keys().cloned().chain(routes).collect() } else { BTreeSet::new() };
     }
 
-    pub(crate) fn set(&mut self, resource: &str, object: Value) -> Name {
-        let name = Name::of(resource, &object);
-        if let Some(named) = &mut self.named {
-            named.insert(name.clone());
+    /// Adds or replaces an object or a route.
+    ///
+    /// # Errors
+    /// If `json` cannot be parsed.
+    pub(crate) fn insert(&mut self, resource: String, json: &str) -> Result<ObjectKey, String> {
+        let invalid = |error: serde_json::Error| format!("{resource}: {error}");
+        let key = if resource == ROUTES {
+            let route: RouteMessage = serde_json::from_str(json).map_err(invalid)?;
+            self.routes.insert(route.metadata.name.clone(), (Range::parse(&route.range)?, route.address));
+            ObjectKey { resource, namespace: String::new(), name: route.metadata.name }
+        } else {
+            let object: Value = serde_json::from_str(json).map_err(invalid)?;
+            let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+            let key = ObjectKey { resource, namespace: text("namespace"), name: text("name") };
+            self.objects.insert(key.clone(), object);
+            key
+        };
+        self.unconfirmed.remove(&key);
+        Ok(key)
+    }
+
+    /// Returns whether the key was in the cache.
+    pub(crate) fn remove(&mut self, key: &ObjectKey) -> bool {
+        match key.resource.as_str() {
+            ROUTES => self.routes.remove(&key.name).is_some(),
+            _ => self.objects.remove(key).is_some(),
         }
-        self.objects.insert(name.clone(), object);
-        name
     }
 
-    /// Whether it was there.
-    pub(crate) fn gone(&mut self, name: &Name) -> bool {
-        self.objects.remove(name).is_some()
-    }
-
-    /// Everything up to `revision` has been told; gives what is gone because it was not named.
-    pub(crate) fn through(&mut self, revision: u64) -> Vec<Name> {
-        self.seen = revision;
-        let Some(named) = self.named.take() else { return Vec::new() };
-        let gone: Vec<Name> = self.objects.keys().filter(|name| !named.contains(name)).cloned().collect();
-        for name in &gone {
-            self.objects.remove(name);
-        }
-        gone
+    /// Records that all changes up to `revision` have arrived. Removes and returns the keys that a full resync did not include.
+    pub(crate) fn advance(&mut self, revision: u64) -> Vec<ObjectKey> {
+        self.revision = revision;
+        std::mem::take(&mut self.unconfirmed).into_iter().filter(|key| self.remove(key)).collect()
     }
 
     #[must_use]
-    pub(crate) fn get(&self, name: &Name) -> Option<&Value> {
-        self.objects.get(name)
+    pub(crate) fn get(&self, key: &ObjectKey) -> Option<&Value> {
+        self.objects.get(key)
     }
 
     pub(crate) fn list<'a>(&'a self, resource: &'a str) -> impl Iterator<Item = &'a Value> {
-        self.objects.iter().filter(move |(name, _)| name.resource == resource).map(|(_, object)| object)
+        let objects = self.objects.range(ObjectKey::new(resource, "", "")..);
+        objects.take_while(move |(key, _)| key.resource == resource).map(|(_, object)| object)
     }
 
-    /// What a pod of `namespace` may refer to; the facts of the machine are left to the caller.
+    /// The routes to all other nodes, ordered by name.
+    pub(crate) fn routes(&self) -> impl ExactSizeIterator<Item = Route> {
+        self.routes.iter().map(|(node, &(range, address))| Route { node: node.clone(), range, address })
+    }
+
+    /// The objects that a pod of `namespace` can refer to. The caller adds the facts about the node.
     #[must_use]
     pub(crate) fn sources(&self, namespace: &str) -> Sources {
         let of = |resource: &str| -> BTreeMap<String, Value> {
-            let from = Name::new(resource, namespace, "");
-            let mine = self
-                .objects
-                .range(from..)
-                .take_while(|(name, _)| name.resource == resource && name.namespace == namespace);
-            mine.map(|(name, object)| (name.name.clone(), object.clone())).collect()
+            let objects = self.objects.range(ObjectKey::new(resource, namespace, "")..);
+            let objects = objects.take_while(|(key, _)| key.resource == resource && key.namespace == namespace);
+            objects.map(|(key, object)| (key.name.clone(), object.clone())).collect()
         };
         let mut services: Vec<Value> = of("services").into_values().collect();
         if namespace != "default" {
-            services.extend(self.get(&Name::new("services", "default", "kubernetes")).cloned());
+            services.extend(self.get(&ObjectKey::new("services", "default", "kubernetes")).cloned());
         }
         Sources { config_maps: of("configmaps"), secrets: of("secrets"), services, ..Sources::default() }
     }
@@ -96,21 +128,27 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_a_full_telling_does_not_name_is_gone() {
-        let object = |name: &str| json!({"metadata": {"namespace": "d", "name": name}});
-        let mut held = ObjectCache::default();
-        held.begin(true);
-        held.set("pods", object("a"));
-        held.set("configmaps", object("m"));
-        assert!(held.through(5).is_empty());
-        assert_eq!(held.sources("d").config_maps.keys().collect::<Vec<_>>(), ["m"]);
-        assert!(held.sources("e").config_maps.is_empty());
-        held.begin(false);
-        assert!(held.through(6).is_empty(), "only changes were told");
-        held.begin(true);
-        held.set("pods", object("b"));
-        assert_eq!(held.through(9), [Name::new("configmaps", "d", "m"), Name::new("pods", "d", "a")]);
-        assert_eq!((held.seen, held.list("pods").count()), (9, 1));
-        assert!(held.gone(&Name::new("pods", "d", "b")) && !held.gone(&Name::new("pods", "d", "b")));
+    fn a_full_resync_removes_what_it_does_not_include() {
+        let insert = |cache: &mut ObjectCache, resource: &str, name: &str| {
+            let metadata = json!({"namespace": "d", "name": name});
+            let object = json!({"metadata": metadata, "range": "10.244.1.0/24", "address": "192.0.2.7"});
+            cache.insert(resource.into(), &object.to_string()).expect("the object is valid")
+        };
+        let mut cache = ObjectCache::default();
+        cache.begin_session(true);
+        let old = [("configmaps", "m"), ("pods", "a"), (ROUTES, "n2")].map(|(of, name)| insert(&mut cache, of, name));
+        assert_eq!(old[1..], [ObjectKey::new("pods", "d", "a"), ObjectKey::new(ROUTES, "", "n2")]);
+        insert(&mut cache, ROUTES, "n3");
+        assert!(cache.advance(5).is_empty());
+        assert_eq!(cache.sources("d").config_maps.keys().collect::<Vec<_>>(), ["m"]);
+        assert!(cache.sources("e").config_maps.is_empty());
+        cache.begin_session(false);
+        assert!(cache.advance(6).is_empty(), "only changes were sent");
+        cache.begin_session(true);
+        let new = insert(&mut cache, "pods", "b");
+        insert(&mut cache, ROUTES, "n3");
+        assert_eq!(cache.advance(9), old);
+        assert_eq!((cache.revision, cache.list("pods").count(), cache.routes().len()), (9, 1, 1));
+        assert!(cache.remove(&new) && !cache.remove(&new));
     }
 }

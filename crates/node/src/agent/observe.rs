@@ -1,13 +1,13 @@
-//! What the runtime shows of a pod, as the plan's second argument. Pure.
-use crate::pod::observed::{ContainerRun, Exit, Observed, Sandbox, State};
+//! Converts a runtime listing into the observed state of a pod. Pure.
+use crate::pod::observed::{ContainerRun, ContainerState, Exit, Observed, ObservedSandbox};
 use crate::runtime::{ContainerView, SandboxView, User};
 use api::injected_bugs::{Bug, injected};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Brings `seen` up to what the runtime shows; `host_ip` stands in for pods without an address of their own.
-pub(crate) fn fold(seen: &mut Observed, views: &[SandboxView], host_ip: Option<&str>) {
-    seen.sandbox = views.iter().max_by_key(|view| view.attempt).map(|view| Sandbox {
+/// Updates the observed state from a listing. Pods without their own address get `host_ip`.
+pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host_ip: Option<&str>) {
+    observed.sandbox = views.iter().max_by_key(|view| view.attempt).map(|view| ObservedSandbox {
         id: view.id.clone(),
         attempt: view.attempt,
         ready: view.ready,
@@ -17,49 +17,52 @@ pub(crate) fn fold(seen: &mut Observed, views: &[SandboxView], host_ip: Option<&
         },
         created: view.created,
     });
-    let newest = seen.sandbox.as_ref().map(|sandbox| sandbox.id.as_str());
+    let newest = observed.sandbox.as_ref().map(|sandbox| sandbox.id.as_str());
     let empty = views.iter().filter(|view| view.containers.is_empty() && Some(view.id.as_str()) != newest);
-    seen.empty_sandboxes = empty.map(|view| view.id.clone()).collect();
+    observed.empty_sandboxes = empty.map(|view| view.id.clone()).collect();
     let mut containers: BTreeMap<String, Vec<ContainerRun>> = BTreeMap::new();
     for view in views {
         for container in &view.containers {
-            containers.entry(container.name.clone()).or_default().push(attempt(&view.id, container));
+            containers.entry(container.name.clone()).or_default().push(container_run(&view.id, container));
         }
     }
     containers.values_mut().for_each(|attempts| attempts.sort_by_key(|attempt| attempt.attempt));
     if injected(Bug::ForgetsTheDead) {
-        let ran = |name: &str| seen.containers.get(name).and_then(|all| all.last()).is_some_and(ContainerRun::runs);
-        containers.retain(|name, all| !(ran(name) && all.last().is_some_and(|last| !last.runs())));
-        let kept = std::mem::take(&mut seen.containers);
-        kept.into_iter().for_each(|(name, all)| _ = containers.entry(name).or_insert(all));
+        let ran =
+            |name: &str| observed.containers.get(name).and_then(|all| all.last()).is_some_and(ContainerRun::is_running);
+        containers.retain(|name, all| !(ran(name) && all.last().is_some_and(|last| !last.is_running())));
+        let previous = std::mem::take(&mut observed.containers);
+        previous.into_iter().for_each(|(name, all)| _ = containers.entry(name).or_insert(all));
     }
-    seen.containers = containers;
-    let running: BTreeSet<String> = seen.running().map(|(_, attempt)| attempt.id.clone()).collect();
-    seen.stopping.retain(|id, _| running.contains(id));
-    seen.pre_stops.retain(|id, _| running.contains(id));
+    observed.containers = containers;
+    let running: BTreeSet<String> = observed.running().map(|(_, attempt)| attempt.id.clone()).collect();
+    observed.stopping.retain(|id, _| running.contains(id));
+    observed.pre_stops.retain(|id, _| running.contains(id));
 }
 
-/// Takes over from the pod's status which running containers had started and were ready: an agent that begins has asked no probe
-/// yet, and they stay so until one fails (kubelet, with `ChangeContainerStatusOnKubeletRestart` off).
-pub(crate) fn recall(seen: &mut Observed, status: &Value) {
+/// Restores probe results from the pod's status after an agent restart. Containers stay started and ready until a probe
+/// fails (kubelet, with `ChangeContainerStatusOnKubeletRestart` off).
+pub(crate) fn restore_probes(observed: &mut Observed, status: &Value) {
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| status[list].as_array());
     for container in lists.into_iter().flatten().flatten() {
         let name = container["name"].as_str().unwrap_or_default();
         let id = container["containerID"].as_str().and_then(|id| id.split_once("://")).map(|(_, id)| id);
-        let Some(id) = id.filter(|id| seen.newest(name).is_some_and(|newest| newest.runs() && newest.id == *id)) else {
+        let Some(id) =
+            id.filter(|id| observed.newest(name).is_some_and(|newest| newest.is_running() && newest.id == *id))
+        else {
             continue;
         };
-        if !seen.probes.contains_key(name) {
-            let probes = seen.probes_mut(name, id);
+        if !observed.probes.contains_key(name) {
+            let probes = observed.probes_mut(name, id);
             probes.startup.verdict = container["started"].as_bool().filter(|started| *started);
             probes.readiness.verdict = container["ready"].as_bool().filter(|ready| *ready);
         }
     }
 }
 
-fn attempt(sandbox: &str, view: &ContainerView) -> ContainerRun {
+fn container_run(sandbox: &str, view: &ContainerView) -> ContainerRun {
     let state = match (view.started, &view.end) {
-        (started, Some(end)) => State::Exited(Exit {
+        (started, Some(end)) => ContainerState::Exited(Exit {
             code: end.code,
             signal: end.signal,
             reason: end.reason.clone(),
@@ -67,8 +70,8 @@ fn attempt(sandbox: &str, view: &ContainerView) -> ContainerRun {
             started: started.unwrap_or(end.finished),
             finished: end.finished,
         }),
-        (Some(since), None) => State::Running { since },
-        (None, None) => State::Created,
+        (Some(since), None) => ContainerState::Running { since },
+        (None, None) => ContainerState::Created,
     };
     ContainerRun {
         id: view.id.clone(),
@@ -97,7 +100,7 @@ mod tests {
     use crate::runtime::End;
 
     #[test]
-    fn a_container_that_was_ready_stays_so_when_its_agent_begins_anew() {
+    fn a_ready_container_stays_ready_when_the_agent_restarts() {
         let running = |name: &str| ContainerView {
             id: format!("{name}1"),
             name: name.into(),
@@ -105,13 +108,17 @@ mod tests {
             ..ContainerView::default()
         };
         let containers = ["a", "b", "c"].map(running).into();
-        let mut seen = Observed::default();
-        fold(&mut seen, &[SandboxView { containers, ..SandboxView::default() }], None);
-        let said = |name: &str, id: &str, ready: bool| json!({"name": name, "containerID": id, "started": true, "ready": ready});
-        let said = [said("a", "rutter://a1", true), said("b", "rutter://b1", false), said("c", "rutter://c0", true)];
-        recall(&mut seen, &json!({"containerStatuses": said}));
+        let mut observed = Observed::default();
+        apply_listing(&mut observed, &[SandboxView { containers, ..SandboxView::default() }], None);
+        let reported = |name: &str, id: &str, ready: bool| json!({"name": name, "containerID": id, "started": true, "ready": ready});
+        let reported = [
+            reported("a", "rutter://a1", true),
+            reported("b", "rutter://b1", false),
+            reported("c", "rutter://c0", true),
+        ];
+        restore_probes(&mut observed, &json!({"containerStatuses": reported}));
         let verdicts =
-            |name: &str| seen.probes.get(name).map(|probes| (probes.startup.verdict, probes.readiness.verdict));
+            |name: &str| observed.probes.get(name).map(|probes| (probes.startup.verdict, probes.readiness.verdict));
         assert_eq!(verdicts("a"), Some((Some(true), Some(true))));
         assert_eq!(verdicts("b"), Some((Some(true), None)));
         assert_eq!(verdicts("c"), None, "it was restarted since");
@@ -138,19 +145,19 @@ mod tests {
             view("s1", 1, true, vec![container("b", 1, Some(5), None)]),
             view("s0", 0, false, vec![container("a", 0, Some(1), Some(3))]),
         ];
-        let mut seen = Observed::default();
-        seen.stopping.insert("a".into(), 4);
-        fold(&mut seen, &views, Some("192.0.2.1"));
+        let mut observed = Observed::default();
+        observed.stopping.insert("a".into(), 4);
+        apply_listing(&mut observed, &views, Some("192.0.2.1"));
         assert_eq!(
-            seen.sandbox.as_ref().map(|s| (s.id.as_str(), s.ips.clone())),
+            observed.sandbox.as_ref().map(|s| (s.id.as_str(), s.ips.clone())),
             Some(("s1", vec!["192.0.2.1".to_owned()]))
         );
-        assert!(seen.empty_sandboxes.is_empty(), "the older sandbox still has a container");
-        let ids: Vec<_> = seen.containers["c"].iter().map(|attempt| attempt.id.as_str()).collect();
+        assert!(observed.empty_sandboxes.is_empty(), "the older sandbox still has a container");
+        let ids: Vec<_> = observed.containers["c"].iter().map(|attempt| attempt.id.as_str()).collect();
         assert_eq!(ids, ["a", "b"]);
-        assert!(seen.stopping.is_empty(), "what has ended is no longer being stopped");
-        assert!(matches!(seen.newest("c").map(|newest| &newest.state), Some(State::Running { since: 5 })));
-        fold(&mut seen, &[view("s1", 1, true, vec![]), view("s0", 0, false, vec![])], None);
-        assert_eq!(seen.empty_sandboxes, ["s0"]);
+        assert!(observed.stopping.is_empty(), "an exited container is no longer stopping");
+        assert!(matches!(observed.newest("c").map(|newest| &newest.state), Some(ContainerState::Running { since: 5 })));
+        apply_listing(&mut observed, &[view("s1", 1, true, vec![]), view("s0", 0, false, vec![])], None);
+        assert_eq!(observed.empty_sandboxes, ["s0"]);
     }
 }

@@ -1,52 +1,59 @@
-//! One pod as the agent keeps it: what is wanted, what is seen, what has been said. Pure: actions' outcomes in, state out.
-use super::actions::{ActionResult, mark};
+//! The agent's state of one pod: desired spec, observed containers and reported status. Pure.
+use super::actions::{ActionResult, busy_key};
+use super::listing::Listing;
 use super::tokens::Tokens;
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX, REPORT_AGAIN_AFTER};
-use crate::pod::admission::{Rejection, Usage};
+use crate::pod::admission::{Rejection, Requests};
 use crate::pod::backoff::doubling;
-use crate::pod::observed::{Failure, Image, Observed};
-use crate::pod::plan::{Action, Course, course};
+use crate::pod::observed::{Failure, ImageState, Observed};
+use crate::pod::plan::{Action, Stage, stage};
 use crate::pod::probe;
 use crate::pod::spec::Pod;
+use crate::pod::storage;
 use crate::runtime::RuntimeError;
 use api::injected_bugs::{Bug, injected};
 use serde_json::Value;
 use std::sync::Arc;
 
 pub(crate) struct PodState {
-    /// As wanted; an unreadable pod has only its reason.
+    /// The desired pod, or the error if it could not be parsed.
     pub(crate) pod: Result<Arc<Pod>, String>,
     pub(crate) namespace: String,
     pub(crate) name: String,
-    pub(crate) seen: Observed,
-    /// What it takes of the node.
-    pub(crate) usage: Usage,
-    /// The pod with resources that it asks for and does not have yet: they wait until they are known to fit.
-    asked: Option<(Usage, Arc<Pod>)>,
-    /// Whether this node takes the pod; `None` until that is decided.
+    pub(crate) observed: Observed,
+    /// The resources and host ports that are allocated to the pod.
+    pub(crate) usage: Requests,
+    /// A requested resize. It takes effect when the node has enough free resources.
+    pending_resize: Option<(Requests, Arc<Pod>)>,
+    /// The result of node admission; `None` until it is decided.
     pub(crate) admission: Option<Result<(), Rejection>>,
-    /// The status made last, for its stamps.
-    pub(crate) said: Option<Value>,
-    /// The status that the log holds.
-    pub(crate) kept: Option<Value>,
-    /// A report under way: its number, the status (`None`: the removal), and when it was sent.
+    /// The status that was generated last. The next status reuses its timestamps.
+    pub(crate) status: Option<Value>,
+    /// The last status that the leader acknowledged.
+    pub(crate) acknowledged: Option<Value>,
+    /// The unacknowledged report: its id, the status (`None`: the pod's removal), and the time it was sent.
     pub(crate) sent: Option<(u64, Option<Value>, u64)>,
-    /// The report that was refused last.
-    refused: Option<Refused>,
-    /// The tokens of its volumes.
+    /// The report that the leader refused last.
+    refused: Option<RefusedReport>,
+    /// The service account tokens of the pod's volumes.
     pub(crate) tokens: Tokens,
-    /// Look again then.
-    pub(crate) wake: u64,
-    /// It is no longer wanted here at all.
-    pub(crate) gone: bool,
-    /// Everything of it has been taken away.
+    /// The time of the next sync.
+    pub(crate) sync_at: u64,
+    /// The Pod object was deleted, or is no longer bound to this node.
+    pub(crate) deleted: bool,
+    /// The pod's sandboxes, volumes and logs have been removed.
     pub(crate) removed: bool,
+    pub(crate) listing: Listing,
+    /// A source of the volumes' files has changed since they were last written.
+    pub(crate) volumes_stale: bool,
+    /// A measurement of the pod's disk usage is running.
+    pub(crate) measuring: bool,
 }
 
-/// A report that was refused: it is sent again after a growing pause, another one at once.
-struct Refused {
+/// A refused report. The same report is retried with back-off; a different one is sent immediately.
+struct RefusedReport {
     status: Option<Value>,
-    /// Refusals in a row.
+    /// Consecutive refusals.
     count: u32,
     until: u64,
 }
@@ -54,40 +61,43 @@ struct Refused {
 impl PodState {
     #[must_use]
     pub(crate) fn new(object: &Value) -> Self {
-        let text = |member: &str| object["metadata"][member].as_str().unwrap_or_default().to_owned();
+        let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
         Self {
             pod: Pod::read(object).map(Arc::new),
             namespace: text("namespace"),
             name: text("name"),
-            seen: Observed::default(),
-            usage: Usage::of(object),
-            asked: None,
+            observed: Observed::default(),
+            usage: Requests::of(object),
+            pending_resize: None,
             admission: None,
-            said: None,
-            kept: None,
+            status: None,
+            acknowledged: None,
             sent: None,
             refused: None,
             tokens: Tokens::default(),
-            wake: 0,
-            gone: false,
+            sync_at: 0,
+            deleted: false,
             removed: false,
+            listing: Listing::default(),
+            volumes_stale: false,
+            measuring: false,
         }
     }
 
-    /// Takes the pod as it is now. Gives whether anything changed that its volumes may show (downward API).
-    pub(crate) fn want(&mut self, object: &Value) -> bool {
-        self.gone = false;
-        self.asked = None;
-        let (mut pod, usage) = (Pod::read(object).map(Arc::new), Usage::of(object));
-        if let (Ok(new), Ok(held)) = (&mut pod, &self.pod)
+    /// Stores a new version of the Pod. Returns whether a field changed that downward API volumes can show.
+    pub(crate) fn update(&mut self, object: &Value) -> bool {
+        self.deleted = false;
+        self.pending_resize = None;
+        let (mut pod, usage) = (Pod::read(object).map(Arc::new), Requests::of(object));
+        if let (Ok(new), Ok(current)) = (&mut pod, &self.pod)
             && usage != self.usage
-            && self.takes_room()
+            && self.holds_resources()
         {
-            self.asked = Some((usage, new.clone()));
+            self.pending_resize = Some((usage, new.clone()));
             let new = Arc::make_mut(new);
-            new.spec.keep_resources(&held.spec);
+            new.spec.keep_resources(&current.spec);
             // Clients take a new observedGeneration without a resize condition for a finished resize.
-            new.metadata.generation = held.metadata.generation;
+            new.metadata.generation = current.metadata.generation;
         } else {
             self.usage = usage;
         }
@@ -97,34 +107,34 @@ impl PodState {
         (&was.labels, &was.annotations, &old.spec) != (&is.labels, &is.annotations, &new.spec)
     }
 
-    /// What the pod asks to take of the node from now on.
+    /// The resources that a pending resize requests.
     #[must_use]
-    pub(crate) fn asked(&self) -> Option<&Usage> {
-        self.asked.as_ref().map(|(usage, _)| usage)
+    pub(crate) fn pending_resize(&self) -> Option<&Requests> {
+        self.pending_resize.as_ref().map(|(usage, _)| usage)
     }
 
-    /// The resources that the pod asks for are there, or why not; gives whether that is news.
+    /// Applies the pending resize, or records why it does not fit. Returns whether the pod's status may have changed.
     pub(crate) fn resize(&mut self, fits: Result<(), (&'static str, String)>) -> bool {
         let pending = fits.err();
-        let mut news = pending.is_none() || pending != self.seen.resize_pending;
-        self.seen.resize_pending = pending;
-        if self.seen.resize_pending.is_none()
-            && let Some((usage, pod)) = self.asked.take()
+        let mut changed = pending.is_none() || pending != self.observed.resize_pending;
+        self.observed.resize_pending = pending;
+        if self.observed.resize_pending.is_none()
+            && let Some((usage, pod)) = self.pending_resize.take()
         {
             (self.usage, self.pod) = (usage, Ok(pod));
         }
-        if let (Some((_, asked)), Ok(pod)) = (&self.asked, &mut self.pod)
-            && pod.metadata.generation != asked.metadata.generation
+        if let (Some((_, resized)), Ok(pod)) = (&self.pending_resize, &mut self.pod)
+            && pod.metadata.generation != resized.metadata.generation
         {
-            Arc::make_mut(pod).metadata.generation = asked.metadata.generation;
-            news = true;
+            Arc::make_mut(pod).metadata.generation = resized.metadata.generation;
+            changed = true;
         }
-        news
+        changed
     }
 
-    /// The pod is no longer wanted: it is ended at once.
-    pub(crate) fn forsake(&mut self, now: &str) {
-        self.gone = true;
+    /// Records that the Pod object was deleted. The pod is terminated without a grace period.
+    pub(crate) fn mark_deleted(&mut self, now: &str) {
+        self.deleted = true;
         if let Ok(pod) = &mut self.pod {
             let pod = Arc::make_mut(pod);
             pod.metadata.deletion_timestamp.get_or_insert_with(|| now.to_owned());
@@ -132,163 +142,204 @@ impl PodState {
         }
     }
 
-    /// Whether the pod was admitted before: it runs here, or this node has reported on it. One that is to end is not asked.
+    /// Whether the pod needs no admission: it runs here, this node has reported its status before, or it is
+    /// terminating.
     #[must_use]
-    pub(crate) fn known(&self) -> bool {
+    pub(crate) fn skips_admission(&self) -> bool {
         let Ok(pod) = &self.pod else { return true };
         let reported = pod.status.get("startTime").is_some_and(Value::is_string);
-        reported || self.gone || pod.metadata.deletion_timestamp.is_some() || self.seen.sandbox.is_some()
+        reported || self.deleted || pod.metadata.deletion_timestamp.is_some() || self.observed.sandbox.is_some()
     }
 
-    /// Whether others have to leave room for the pod.
+    /// Whether the pod's resources count as used when other pods are admitted.
     #[must_use]
-    pub(crate) fn takes_room(&self) -> bool {
+    pub(crate) fn holds_resources(&self) -> bool {
         let ended = |status: &Value| matches!(status["phase"].as_str(), Some("Succeeded" | "Failed"));
-        let logged = self.pod.as_ref().is_ok_and(|pod| ended(&pod.status));
-        let left = self.gone || self.removed || logged || self.said.as_ref().is_some_and(ended);
-        matches!(self.admission, Some(Ok(()))) && !left
+        let stored = self.pod.as_ref().is_ok_and(|pod| ended(&pod.status));
+        let released = self.deleted || self.removed || stored || self.status.as_ref().is_some_and(ended);
+        matches!(self.admission, Some(Ok(()))) && !released
     }
 
-    /// Another member is told now: what was sent or refused before is sent again.
+    /// Forgets unacknowledged and refused reports, so that a new session sends them again.
     pub(crate) fn send_again(&mut self) {
         (self.sent, self.refused) = (None, None);
     }
 
-    /// Notes since when the pod is to end.
-    pub(crate) fn note_course(&mut self, now: u64) {
+    /// Records the time at which the pod began to terminate.
+    pub(crate) fn record_termination(&mut self, now: u64) {
         let Ok(pod) = &self.pod else { return };
-        let ending = course(pod, &self.seen, now) != Course::Run;
-        self.seen.ending = ending.then(|| self.seen.ending.unwrap_or(now));
+        let ending = stage(pod, &self.observed, now) != Stage::Run;
+        self.observed.terminating_since = ending.then(|| self.observed.terminating_since.unwrap_or(now));
     }
 
-    /// Notes that an action begins.
+    /// `namespace/name`, for logs.
+    pub(crate) fn full_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
+    /// The pod, unless it is unreadable, deleted or removed.
+    pub(crate) fn live_pod(&self) -> Option<Arc<Pod>> {
+        self.pod.as_ref().ok().filter(|_| !self.deleted && !self.removed).cloned()
+    }
+
+    /// Returns the pod if its volumes must be refreshed now. A refresh never overlaps the setup or the removal of the volumes.
+    pub(crate) fn begin_volume_refresh(&mut self) -> Option<Arc<Pod>> {
+        let busy = ["volumes", "remove"].iter().any(|key| self.observed.busy.contains(*key));
+        let due = self.volumes_stale && self.observed.volumes_ready && !busy;
+        let pod = self.live_pod().filter(|pod| due && !pod.spec.volumes.is_empty() && self.tokens.complete(pod))?;
+        self.volumes_stale = false;
+        self.observed.busy.insert("volumes".into());
+        Some(pod)
+    }
+
+    pub(crate) fn finish_volume_refresh(&mut self) {
+        self.observed.busy.remove("volumes");
+    }
+
+    /// Returns the pod if it has a storage limit and no measurement is running.
+    pub(crate) fn begin_measurement(&mut self) -> Option<Arc<Pod>> {
+        let due = !self.measuring && self.observed.evicted.is_none();
+        let pod = self.live_pod().filter(|pod| due && storage::has_limit(pod))?;
+        self.measuring = true;
+        Some(pod)
+    }
+
+    /// Marks an action as running.
     pub(crate) fn begin(&mut self, action: &Action, now: u64) {
-        self.seen.busy.extend(mark(action));
+        self.observed.busy.extend(busy_key(action));
         match action {
-            Action::PreStop { id, grace, .. } => _ = self.seen.pre_stops.insert(id.clone(), now.saturating_add(*grace)),
-            Action::Stop { id, grace, .. } => _ = self.seen.stopping.insert(id.clone(), now.saturating_add(*grace)),
+            Action::Volumes => self.volumes_stale = false,
+            Action::PreStop { id, grace, .. } => {
+                _ = self.observed.pre_stops.insert(id.clone(), now.saturating_add(*grace))
+            }
+            Action::Stop { id, grace, .. } => _ = self.observed.stopping.insert(id.clone(), now.saturating_add(*grace)),
             _ => {}
         }
     }
 
-    /// Notes what came of an action; `done` is what it was called while it was under way.
+    /// Records the result of an action and clears its mark.
     pub(crate) fn finish(&mut self, finished: ActionResult, now: u64) {
         match finished {
             ActionResult::Volumes(result) => {
-                self.seen.busy.remove("volumes");
-                self.seen.volumes_ready = result.is_ok();
-                self.outcome("volumes", result.map_err(|why| ("FailedMount", why)), now);
+                self.observed.busy.remove("volumes");
+                self.observed.volumes_ready = result.is_ok();
+                self.record_result("volumes", result.map_err(|error| ("FailedMount", error)), now);
             }
             ActionResult::Sandbox(result) => {
-                self.seen.busy.remove("sandbox");
-                self.outcome("sandbox", result.map_err(|why| ("FailedCreatePodSandBox", why.to_string())), now);
+                self.observed.busy.remove("sandbox");
+                self.record_result(
+                    "sandbox",
+                    result.map_err(|error| ("FailedCreatePodSandBox", error.to_string())),
+                    now,
+                );
             }
             ActionResult::Image(container, result) => {
-                self.seen.busy.remove(&format!("image/{container}"));
-                self.image(container, result.map(|image| image.id), now);
+                self.observed.busy.remove(&format!("image/{container}"));
+                self.record_image(container, result.map(|image| image.id), now);
             }
             ActionResult::Started(container, result) => {
-                self.seen.busy.remove(&format!("start/{container}"));
-                // Whether the image must be had again is asked anew at the next start.
-                self.seen.images.remove(&container);
-                let reason = |why: &RuntimeError| match why {
+                self.observed.busy.remove(&format!("start/{container}"));
+                // The next start checks the image pull policy again.
+                self.observed.images.remove(&container);
+                let reason = |error: &RuntimeError| match error {
                     RuntimeError::Config(_) => "CreateContainerConfigError",
                     _ => "RunContainerError",
                 };
-                self.outcome(
+                self.record_result(
                     &format!("container/{container}"),
-                    result.map_err(|why| (reason(&why), why.to_string())),
+                    result.map_err(|error| (reason(&error), error.to_string())),
                     now,
                 );
             }
             ActionResult::Discarded(id, result) => {
-                let what = format!("discard/{id}");
-                self.seen.busy.remove(&what);
-                self.outcome(&what, result.map_err(|why| ("FailedKillPod", why.to_string())), now);
+                let action = format!("discard/{id}");
+                self.observed.busy.remove(&action);
+                self.record_result(&action, result.map_err(|error| ("FailedKillPod", error.to_string())), now);
             }
             ActionResult::Probed { container, id, kind, answer } => {
-                self.seen.busy.remove(&format!("probe/{container}/{}", kind.name()));
+                self.observed.busy.remove(&format!("probe/{container}/{}", kind.name()));
                 let pod = self.pod.clone();
-                let asked = pod.as_ref().ok().and_then(|pod| kind.of(pod.container(&container)?));
-                if let Some(asked) = asked {
-                    let track = kind.track_mut(self.seen.probes_mut(&container, &id));
+                let spec = pod.as_ref().ok().and_then(|pod| kind.of(pod.container(&container)?));
+                if let Some(spec) = spec {
+                    let state = kind.state_mut(self.observed.probes_mut(&container, &id));
                     let message = answer.as_ref().err().cloned().unwrap_or_default();
-                    probe::record(asked, track, answer.is_ok(), &message, now);
+                    probe::record(spec, state, answer.is_ok(), &message, now);
                 }
             }
             ActionResult::Resized(id, result) => {
-                let what = format!("resize/{id}");
-                self.seen.busy.remove(&what);
-                self.outcome(&what, result.map_err(|why| ("ResizeError", why.to_string())), now);
+                let action = format!("resize/{id}");
+                self.observed.busy.remove(&action);
+                self.record_result(&action, result.map_err(|error| ("ResizeError", error.to_string())), now);
             }
-            ActionResult::PreStopped(id) => _ = self.seen.busy.remove(&format!("hook/{id}")),
+            ActionResult::PreStopped(id) => _ = self.observed.busy.remove(&format!("hook/{id}")),
             ActionResult::Stopped(id, result) => {
                 if result.is_err() {
-                    self.seen.stopping.remove(&id);
+                    self.observed.stopping.remove(&id);
                 }
-                let result = result.map_err(|why| ("FailedKillPod", why.to_string()));
-                self.outcome(&format!("stop/{id}"), result, now);
+                let result = result.map_err(|error| ("FailedKillPod", error.to_string()));
+                self.record_result(&format!("stop/{id}"), result, now);
             }
             ActionResult::SandboxStopped(result) => {
-                self.seen.busy.remove("sandbox");
-                self.outcome("end", result.map_err(|why| ("FailedKillPod", why.to_string())), now);
+                self.observed.busy.remove("sandbox");
+                self.record_result("end", result.map_err(|error| ("FailedKillPod", error.to_string())), now);
             }
             ActionResult::Removed(result) => {
-                self.seen.busy.remove("remove");
+                self.observed.busy.remove("remove");
                 self.removed = result.is_ok();
-                self.outcome("remove", result.map_err(|why| ("FailedKillPod", why)), now);
+                self.record_result("remove", result.map_err(|error| ("FailedKillPod", error)), now);
             }
         }
     }
 
-    /// A question for a token was answered; gives whether it was this pod's. A pod that waits for it says why.
-    pub(crate) fn token(&mut self, id: u64, answer: Result<(String, u64), &str>, now: u64) -> bool {
-        let why = answer.as_ref().err().map(|why| (*why).to_owned());
-        let own = self.tokens.answered(id, answer, now);
-        if let Some(why) = why.filter(|_| own && !self.seen.volumes_ready) {
-            self.outcome("volumes", Err(("FailedMount", why)), now);
+    /// Handles the response to a token request. Returns whether this pod made the request. An error appears in the
+    /// status of a waiting pod.
+    pub(crate) fn handle_token(&mut self, id: u64, answer: Result<(String, u64), &str>, now: u64) -> bool {
+        let error = answer.as_ref().err().map(|error| (*error).to_owned());
+        let own = self.tokens.handle_response(id, answer, now);
+        if let Some(error) = error.filter(|_| own && !self.observed.volumes_ready) {
+            self.record_result("volumes", Err(("FailedMount", error)), now);
         }
         own
     }
 
-    fn outcome(&mut self, what: &str, result: Result<(), (&str, String)>, now: u64) {
+    fn record_result(&mut self, action: &str, result: Result<(), (&str, String)>, now: u64) {
         match result {
-            Ok(()) => _ = self.seen.failures.remove(what),
-            Err((reason, why)) => {
-                tracing::warn!(
-                    pod = format!("{}/{}", self.namespace, self.name),
-                    what,
-                    why,
-                    "not done; it is tried again"
-                );
-                self.seen.fail(what, reason, why, now);
-                self.wake = now + MAKE_WAIT_FIRST;
+            Ok(()) => _ = self.observed.failures.remove(action),
+            Err((reason, error)) => {
+                tracing::warn!(pod = self.full_name(), action, error, "pod action failed; will retry with back-off");
+                self.observed.fail(action, reason, error, now);
+                self.sync_at = now + MAKE_WAIT_FIRST;
             }
         }
     }
 
-    fn image(&mut self, container: String, result: Result<String, RuntimeError>, now: u64) {
+    fn record_image(&mut self, container: String, result: Result<String, RuntimeError>, now: u64) {
         let image = match result {
-            Ok(id) => Image::Here { id },
-            Err(why) => {
-                let reason = match &why {
+            Ok(id) => ImageState::Present { id },
+            Err(error) => {
+                let reason = match &error {
                     RuntimeError::InvalidImage(_) => "InvalidImageName",
                     RuntimeError::Config(_) => "ErrImageNeverPull",
                     _ => "ErrImagePull",
                 };
-                let count = match self.seen.images.get(&container) {
-                    Some(Image::Failed(failure)) => failure.count,
+                let count = match self.observed.images.get(&container) {
+                    Some(ImageState::Failed(failure)) => failure.count,
                     _ => 0,
                 };
-                Image::Failed(Failure { reason: reason.into(), message: why.to_string(), at: now, count: count + 1 })
+                ImageState::Failed(Failure {
+                    reason: reason.into(),
+                    message: error.to_string(),
+                    at: now,
+                    count: count + 1,
+                })
             }
         };
-        self.seen.images.insert(container, image);
+        self.observed.images.insert(container, image);
     }
 
-    /// Whether `status` (`None`: the removal) is to be said now: it is news, or it was said too long ago without an answer.
+    /// Whether to send `status` (`None`: the removal) now: it has changed, or its acknowledgement is overdue.
     #[must_use]
-    pub(crate) fn to_say(&self, status: Option<&Value>, now: u64) -> bool {
+    pub(crate) fn should_report(&self, status: Option<&Value>, now: u64) -> bool {
         match &self.sent {
             Some((_, sent, at)) if sent.as_ref() == status => {
                 now >= at + REPORT_AGAIN_AFTER && !injected(Bug::SaysOnce)
@@ -300,25 +351,25 @@ impl PodState {
             {
                 false
             }
-            _ => status.is_none() || self.kept.as_ref() != status,
+            _ => status.is_none() || self.acknowledged.as_ref() != status,
         }
     }
 
-    /// A report was answered; `error` is empty if it was written.
-    pub(crate) fn answered(&mut self, id: u64, error: &str, now: u64) {
+    /// Handles the response to a report. `error` is empty if the report was written.
+    pub(crate) fn handle_response(&mut self, id: u64, error: &str, now: u64) {
         let Some((_, status, _)) = self.sent.take_if(|(sent, _, _)| *sent == id) else { return };
         if error.is_empty() {
             self.refused = None;
             if status.is_some() {
-                self.kept = status;
+                self.acknowledged = status;
             }
         } else {
             let count = self.refused.as_ref().map_or(0, |refused| refused.count);
             let until = now + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, count);
-            let pod = format!("{}/{}", self.namespace, self.name);
-            tracing::info!(pod, error, wait_ms = until - now, "the pod's report was refused; it is sent again");
-            self.refused = Some(Refused { status, count: count + 1, until });
-            self.wake = until;
+            let pod = self.full_name();
+            tracing::info!(pod, error, wait_ms = until - now, "the leader refused the pod's status report; will retry");
+            self.refused = Some(RefusedReport { status, count: count + 1, until });
+            self.sync_at = until;
         }
     }
 }
@@ -329,7 +380,7 @@ mod tests {
     use crate::pod::resources::limits;
     use serde_json::json;
 
-    fn entry() -> PodState {
+    fn state() -> PodState {
         PodState::new(
             &json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"containers": [{"name": "c",
             "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1}}]}}),
@@ -337,34 +388,34 @@ mod tests {
     }
 
     #[test]
-    fn what_begins_is_busy_until_it_has_ended() {
-        let mut entry = entry();
+    fn an_action_is_busy_until_it_finishes() {
+        let mut state = state();
         let start = Action::Start { container: "c".into(), attempt: 0, level: 0 };
-        entry.begin(&start, 5);
-        assert!(entry.seen.busy.contains("start/c"));
-        entry.finish(ActionResult::Started("c".into(), Err(RuntimeError::Config("no".into()))), 6);
-        assert!(entry.seen.busy.is_empty());
+        state.begin(&start, 5);
+        assert!(state.observed.busy.contains("start/c"));
+        state.finish(ActionResult::Started("c".into(), Err(RuntimeError::Config("no".into()))), 6);
+        assert!(state.observed.busy.is_empty());
         assert_eq!(
-            entry.seen.failure("container/c").map(|failure| failure.reason.as_str()),
+            state.observed.failure("container/c").map(|failure| failure.reason.as_str()),
             Some("CreateContainerConfigError")
         );
-        entry.finish(ActionResult::Started("c".into(), Ok(())), 7);
-        assert!(entry.seen.failures.is_empty());
-        entry.begin(&Action::Stop { container: "c".into(), id: "x".into(), grace: 10, why: String::new() }, 5);
-        assert_eq!(entry.seen.stopping["x"], 15);
-        entry.finish(
+        state.finish(ActionResult::Started("c".into(), Ok(())), 7);
+        assert!(state.observed.failures.is_empty());
+        state.begin(&Action::Stop { container: "c".into(), id: "x".into(), grace: 10, reason: String::new() }, 5);
+        assert_eq!(state.observed.stopping["x"], 15);
+        state.finish(
             ActionResult::Probed {
                 container: "c".into(),
                 id: "x".into(),
-                kind: probe::Kind::Liveness,
+                kind: probe::ProbeKind::Liveness,
                 answer: Err("no".into()),
             },
             8,
         );
-        assert_eq!(entry.seen.probes["c"].liveness.verdict, Some(false));
+        assert_eq!(state.observed.probes["c"].liveness.verdict, Some(false));
         for count in 1..3 {
-            entry.finish(ActionResult::Image("c".into(), Err(RuntimeError::Pull("no".into()))), 9);
-            assert!(matches!(&entry.seen.images["c"], Image::Failed(failure) if failure.count == count));
+            state.finish(ActionResult::Image("c".into(), Err(RuntimeError::Pull("no".into()))), 9);
+            assert!(matches!(&state.observed.images["c"], ImageState::Failed(failure) if failure.count == count));
         }
     }
 
@@ -374,40 +425,43 @@ mod tests {
             json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "generation": cpu.parse::<u8>().ok()},
                 "spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu}}}]}})
         };
-        let mut entry = PodState::new(&object("1"));
-        entry.admission = Some(Ok(()));
+        let mut state = PodState::new(&object("1"));
+        state.admission = Some(Ok(()));
         let shares =
-            |entry: &PodState| limits(&entry.pod.as_ref().expect("a pod").spec.containers[0].resources).cpu_shares;
-        entry.want(&object("2"));
-        assert_eq!((shares(&entry), entry.asked()), (1_024, Some(&Usage::of(&object("2")))));
-        let generation = |entry: &PodState| json!(entry.pod.as_ref().expect("a pod").metadata.generation);
-        assert_eq!(generation(&entry), 1, "the node has not decided on the resize yet");
+            |state: &PodState| limits(&state.pod.as_ref().expect("a pod").spec.containers[0].resources).cpu_shares;
+        state.update(&object("2"));
+        assert_eq!((shares(&state), state.pending_resize()), (1_024, Some(&Requests::of(&object("2")))));
+        let generation = |state: &PodState| json!(state.pod.as_ref().expect("a pod").metadata.generation);
+        assert_eq!(generation(&state), 1, "the node has not decided on the resize yet");
         let full = || Err(("Deferred", "full".to_owned()));
-        assert!(entry.resize(full()) && !entry.resize(full()), "it is news once");
-        assert_eq!(generation(&entry), 2, "the condition tells that it is deferred");
-        entry.want(&object("2"));
-        assert!(shares(&entry) == 1_024 && entry.resize(Ok(())));
-        assert_eq!((shares(&entry), entry.asked(), &entry.seen.resize_pending), (2_048, None, &None));
+        assert!(state.resize(full()) && !state.resize(full()), "only the first call changes the status");
+        assert_eq!(generation(&state), 2, "the condition tells that it is deferred");
+        state.update(&object("2"));
+        assert!(shares(&state) == 1_024 && state.resize(Ok(())));
+        assert_eq!((shares(&state), state.pending_resize(), &state.observed.resize_pending), (2_048, None, &None));
     }
 
     #[test]
-    fn a_report_is_said_once_and_again_only_without_an_answer() {
-        let mut entry = entry();
+    fn a_report_is_sent_again_only_without_a_response() {
+        let mut state = state();
         let status = json!({"phase": "Running"});
-        assert!(entry.to_say(Some(&status), 0));
-        entry.sent = Some((1, Some(status.clone()), 0));
-        assert!(!entry.to_say(Some(&status), 5) && entry.to_say(Some(&status), REPORT_AGAIN_AFTER));
-        assert!(entry.to_say(Some(&json!({"phase": "Failed"})), 5));
-        entry.answered(2, "", 5);
-        assert!(entry.sent.is_some(), "the answer to another report");
-        entry.answered(1, "", 5);
-        assert!(!entry.to_say(Some(&status), 9));
+        assert!(state.should_report(Some(&status), 0));
+        state.sent = Some((1, Some(status.clone()), 0));
+        assert!(!state.should_report(Some(&status), 5) && state.should_report(Some(&status), REPORT_AGAIN_AFTER));
+        assert!(state.should_report(Some(&json!({"phase": "Failed"})), 5));
+        state.handle_response(2, "", 5);
+        assert!(state.sent.is_some(), "the answer to another report");
+        state.handle_response(1, "", 5);
+        assert!(!state.should_report(Some(&status), 9));
         for (id, (now, again)) in [(5, 1_005), (1_005, 3_005), (3_005, 7_005)].into_iter().enumerate() {
-            assert!(entry.to_say(None, now));
-            entry.sent = Some((id as u64, None, now));
-            entry.answered(id as u64, "it has finalizers", now);
-            assert_eq!(entry.wake, again, "the pause doubles");
-            assert!(!entry.to_say(None, again - 1) && entry.to_say(Some(&json!({"phase": "Failed"})), again - 1));
+            assert!(state.should_report(None, now));
+            state.sent = Some((id as u64, None, now));
+            state.handle_response(id as u64, "it has finalizers", now);
+            assert_eq!(state.sync_at, again, "the pause doubles");
+            assert!(
+                !state.should_report(None, again - 1)
+                    && state.should_report(Some(&json!({"phase": "Failed"})), again - 1)
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a pod's `resolv.conf` says: whom it asks for names, and which domains it tries. Pure.
+//! Builds a pod's `resolv.conf`: name servers, search domains and options (kubelet: `network/dns`). Pure.
 use crate::dns::told::chooses;
 use crate::network::address::Range;
 use crate::pod::spec::Pod;
@@ -6,52 +6,53 @@ use crate::runtime::Dns;
 use serde_json::Value;
 use std::net::IpAddr;
 
-/// Name servers, search domains, and characters of all these: more than that no C library reads (kubelet: `MaxDNSNameservers`,
+/// The limits of C libraries for name servers, search domains and the search line (kubelet: `MaxDNSNameservers`,
 /// `MaxDNSSearchPaths`, `MaxDNSSearchListChars`).
 const SERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
 const SEARCH_CHARACTERS_MAX: usize = 2_048;
 
-/// What the cluster says to every pod here.
+/// Settings of the cluster and the host that apply to all pods on this node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cluster {
+pub(crate) struct PodDefaults {
     pub(crate) domain: String,
-    /// Whom its pods ask for names.
+    /// The address of the cluster's DNS server.
     pub(crate) dns: Option<String>,
-    /// The machine's own resolver.
+    /// The host's resolver configuration.
     pub(crate) resolver: Dns,
-    /// Bytes of memory of the machine: what a burstable pod's share is of.
+    /// The host's memory, for the OOM score of Burstable pods.
     pub(crate) memory_bytes: u64,
 }
 
-/// Whom pods ask: the node's own name server, which is at the first address of its range. If pods answer for the Service
-/// `kube-system/kube-dns`, somebody runs another name server, and means it.
+/// The DNS server for pods: the node's own, at the first address of its podCIDR. If the Service `kube-system/kube-dns`
+/// has a selector, the operator runs another server, and pods use the Service's address.
 #[must_use]
 pub(crate) fn server(service: Option<&Value>, range: Option<Range>) -> Option<String> {
-    let theirs = service.filter(|service| chooses(service)).and_then(|service| service["spec"]["clusterIP"].as_str());
-    let theirs = theirs.filter(|address| address.parse::<IpAddr>().is_ok()).map(str::to_owned);
-    theirs.or_else(|| range.map(|range| range.gateway().to_string()))
+    let custom = service.filter(|service| chooses(service)).and_then(|service| service["spec"]["clusterIP"].as_str());
+    let custom = custom.filter(|address| address.parse::<IpAddr>().is_ok()).map(str::to_owned);
+    custom.or_else(|| range.map(|range| range.gateway().to_string()))
 }
 
-/// The pod's resolver, by its `dnsPolicy`, and what people are to be told of it. A node without a name server leaves pods the machine's.
+/// The pod's resolver configuration by its `dnsPolicy`, and warnings for Events. Without a cluster DNS server, pods get
+/// the host's.
 #[must_use]
-pub(crate) fn of(pod: &Pod, cluster: &Cluster) -> (Dns, Vec<String>) {
+pub(crate) fn pod_dns(pod: &Pod, defaults: &PodDefaults) -> (Dns, Vec<String>) {
     let spec = &pod.spec;
     let by_cluster = match spec.dns_policy.as_str() {
         "Default" | "None" => false,
         "ClusterFirst" | "" => !spec.host_network,
         _ => true,
     };
-    let mut dns = match (&cluster.dns, spec.dns_policy.as_str()) {
+    let mut dns = match (&defaults.dns, spec.dns_policy.as_str()) {
         (_, "None") => Dns::default(),
         (Some(server), _) if by_cluster => {
-            let domain = &cluster.domain;
+            let domain = &defaults.domain;
             let namespace = &pod.metadata.namespace;
             let mut searches = vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
-            searches.extend(cluster.resolver.searches.clone());
+            searches.extend(defaults.resolver.searches.clone());
             Dns { servers: vec![server.clone()], searches, options: vec!["ndots:5".into()] }
         }
-        _ => machine(cluster, spec.host_network),
+        _ => host_dns(defaults, spec.host_network),
     };
     dns.servers.extend(spec.dns_config.nameservers.clone());
     dns.searches.extend(spec.dns_config.searches.clone());
@@ -61,31 +62,32 @@ pub(crate) fn of(pod: &Pod, cluster: &Cluster) -> (Dns, Vec<String>) {
         dns.options.retain(|known| known.split(':').next() != Some(option.name.as_str()));
         dns.options.push(text);
     }
-    let cut = cut(&mut dns);
-    (dns, cut)
+    let warnings = apply_limits(&mut dns);
+    (dns, warnings)
 }
 
-/// The machine's own resolver. One at its loopback is out of a pod's reach: the node's name server asks it in the pod's place.
-fn machine(cluster: &Cluster, host_network: bool) -> Dns {
-    let mut dns = cluster.resolver.clone();
-    if let Some(own) = cluster.dns.as_ref().filter(|_| !host_network) {
+/// The host's configuration. Pods cannot reach a server on the host's loopback, so the node's DNS server forwards to
+/// it.
+fn host_dns(defaults: &PodDefaults, host_network: bool) -> Dns {
+    let mut dns = defaults.resolver.clone();
+    if let Some(own) = defaults.dns.as_ref().filter(|_| !host_network) {
         let loopback = |server: &String| server.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
         dns.servers.iter_mut().filter(|server| loopback(server)).for_each(|server| server.clone_from(own));
     }
     dns
 }
 
-/// Takes out what is there twice, and what no resolver would read; gives what was left out of these.
-fn cut(dns: &mut Dns) -> Vec<String> {
+/// Removes duplicates and entries beyond the limits. Returns a warning for each exceeded limit.
+fn apply_limits(dns: &mut Dns) -> Vec<String> {
     for list in [&mut dns.servers, &mut dns.searches] {
-        let mut seen = std::collections::BTreeSet::new();
-        list.retain(|one| seen.insert(one.clone()));
+        let mut unique = std::collections::BTreeSet::new();
+        list.retain(|one| unique.insert(one.clone()));
     }
-    let mut told = Vec::new();
+    let mut warnings = Vec::new();
     if dns.servers.len() > SERVERS_MAX {
         dns.servers.truncate(SERVERS_MAX);
         let line = dns.servers.join(" ");
-        told.push(format!(
+        warnings.push(format!(
             "Nameserver limits were exceeded, some nameservers have been omitted, the applied nameserver line is: {line}"
         ));
     }
@@ -98,11 +100,11 @@ fn cut(dns: &mut Dns) -> Vec<String> {
     if count < dns.searches.len() {
         dns.searches.truncate(count);
         let line = dns.searches.join(" ");
-        told.push(format!(
+        warnings.push(format!(
             "Search Line limits were exceeded, some search paths have been omitted, the applied search line is: {line}"
         ));
     }
-    told
+    warnings
 }
 
 #[cfg(test)]
@@ -115,56 +117,59 @@ mod tests {
         Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec})).expect("a pod")
     }
 
-    fn cluster() -> Cluster {
+    fn defaults() -> PodDefaults {
         let resolver =
             Dns { servers: vec!["9.9.9.9".into(), "127.0.0.53".into()], searches: vec!["lan".into()], options: vec![] };
-        Cluster { domain: "cluster.local".into(), dns: Some("10.244.1.1".into()), resolver, memory_bytes: 0 }
+        PodDefaults { domain: "cluster.local".into(), dns: Some("10.244.1.1".into()), resolver, memory_bytes: 0 }
     }
 
     #[test]
     fn the_resolver_follows_the_policy() {
-        let cluster = cluster();
-        let servers = |spec| of(&pod(spec), &cluster).0.servers;
+        let defaults = defaults();
+        let servers = |spec| pod_dns(&pod(spec), &defaults).0.servers;
         assert_eq!(servers(json!({})), ["10.244.1.1"]);
         assert_eq!(servers(json!({"hostNetwork": true})), ["9.9.9.9", "127.0.0.53"]);
         assert_eq!(servers(json!({"hostNetwork": true, "dnsPolicy": "ClusterFirstWithHostNet"})), ["10.244.1.1"]);
         assert_eq!(servers(json!({"dnsPolicy": "Default"})), ["9.9.9.9", "10.244.1.1"]);
         assert_eq!(servers(json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["1.1.1.1"]}})), ["1.1.1.1"]);
-        let (made, told) = of(
+        let (made, warnings) = pod_dns(
             &pod(json!({"dnsConfig": {"options": [{"name": "ndots", "value": "2"}], "searches": ["lan"]}})),
-            &cluster,
+            &defaults,
         );
         assert_eq!(made.options, ["ndots:2"]);
         assert_eq!(made.searches, ["d.svc.cluster.local", "svc.cluster.local", "cluster.local", "lan"]);
-        assert_eq!(told, Vec::<String>::new());
+        assert_eq!(warnings, Vec::<String>::new());
     }
 
     #[test]
-    fn what_no_resolver_reads_is_left_out_and_told() {
+    fn entries_beyond_the_limits_are_dropped_with_a_warning() {
         let config = |servers: usize, searches: Vec<String>| {
             let servers: Vec<String> = (0..servers).map(|number| format!("192.0.2.{number}")).collect();
-            of(&pod(json!({"dnsConfig": {"nameservers": servers, "searches": searches}})), &cluster())
+            pod_dns(&pod(json!({"dnsConfig": {"nameservers": servers, "searches": searches}})), &defaults())
         };
         let short = |count: usize| (0..count).map(|number| format!("s{number}")).collect::<Vec<_>>();
-        let (made, told) = config(2, short(28));
-        assert_eq!((made.servers.len(), made.searches.len(), told.len()), (3, 32, 0));
-        let (made, told) = config(3, short(29));
+        let (made, warnings) = config(2, short(28));
+        assert_eq!((made.servers.len(), made.searches.len(), warnings.len()), (3, 32, 0));
+        let (made, warnings) = config(3, short(29));
         assert_eq!((made.servers.len(), made.searches.len()), (3, 32));
         assert!(
-            told[0].ends_with("nameserver line is: 10.244.1.1 192.0.2.0 192.0.2.1") && told[1].contains(" s27"),
-            "{told:?}"
+            warnings[0].ends_with("nameserver line is: 10.244.1.1 192.0.2.0 192.0.2.1") && warnings[1].contains(" s27"),
+            "{warnings:?}"
         );
         let long: Vec<String> = (0..20).map(|number| format!("{number:0>200}")).collect();
-        let (made, told) = config(0, long);
-        assert!(made.searches.join(" ").len() <= 2_048 && made.searches.len() == 13 && told.len() == 1, "{told:?}");
+        let (made, warnings) = config(0, long);
+        assert!(
+            made.searches.join(" ").len() <= 2_048 && made.searches.len() == 13 && warnings.len() == 1,
+            "{warnings:?}"
+        );
     }
 
     #[test]
     fn a_name_server_that_somebody_installs_is_asked() {
         let service = |selector: Value| json!({"spec": {"clusterIP": "10.96.0.10", "selector": selector}});
         let range = Range::parse("10.244.1.0/24").ok();
-        let theirs = service(json!({"k8s-app": "coredns"}));
-        assert_eq!(server(Some(&theirs), range).as_deref(), Some("10.96.0.10"));
+        let custom = service(json!({"k8s-app": "coredns"}));
+        assert_eq!(server(Some(&custom), range).as_deref(), Some("10.96.0.10"));
         for service in [None, Some(&service(json!(null))), Some(&service(json!({})))] {
             assert_eq!(server(service, range).as_deref(), Some("10.244.1.1"));
             assert_eq!(server(service, None), None);

@@ -1,4 +1,8 @@
-//! One session with a member: hello, then words both ways until it ends. It understands none of them but the first answer.
+//! One session with a member: sends `Hello`, awaits `Welcome`, then forwards messages in both directions.
+pub(crate) mod dial;
+pub(crate) mod identity;
+pub(crate) mod renewal;
+
 use link::error::LinkError;
 use link::frame::FrameError;
 use link::message::{FromNode, ToNode};
@@ -11,80 +15,80 @@ const WELCOME_MAX: Duration = Duration::from_secs(10);
 
 /// How a session ended.
 #[derive(Debug)]
-pub(crate) enum Ended {
-    /// The member does not lead; who does, if it knows.
-    Elsewhere(Option<String>),
-    Broken(LinkError),
+pub(crate) enum SessionEnd {
+    /// The member is not the leader. It names the leader if it knows one.
+    Redirected(Option<String>),
+    Failed(LinkError),
 }
 
-/// Says hello and carries words until the session ends. What the member says goes to `heard`; what `mail` holds goes to it.
-pub(crate) async fn converse(
+/// Runs a session until it ends. Passes the member's messages to `inbox`, and sends the messages of `outbox`.
+pub(crate) async fn run_session(
     session: &Session,
     node: &str,
     seen: u64,
-    heard: &mpsc::Sender<ToNode>,
-    mail: &mut mpsc::Receiver<FromNode>,
-    welcome: impl FnOnce(),
-) -> Ended {
-    match talk(session, node, seen, heard, mail, welcome).await {
+    inbox: &mpsc::Sender<ToNode>,
+    outbox: &mut mpsc::Receiver<FromNode>,
+    on_welcome: impl FnOnce(),
+) -> SessionEnd {
+    match exchange_messages(session, node, seen, inbox, outbox, on_welcome).await {
         Ok(ended) => ended,
-        Err(why) => Ended::Broken(why),
+        Err(error) => SessionEnd::Failed(error),
     }
 }
 
-async fn talk(
+async fn exchange_messages(
     session: &Session,
     node: &str,
     seen: u64,
-    heard: &mpsc::Sender<ToNode>,
-    mail: &mut mpsc::Receiver<FromNode>,
-    welcome: impl FnOnce(),
-) -> Result<Ended, LinkError> {
-    let closed = |why: &str| LinkError::Closed(why.into());
+    inbox: &mpsc::Sender<ToNode>,
+    outbox: &mut mpsc::Receiver<FromNode>,
+    on_welcome: impl FnOnce(),
+) -> Result<SessionEnd, LinkError> {
+    let closed = |error: &str| LinkError::Closed(error.into());
     let (mut sender, mut receiver) = session.open().await?;
     let hello = FromNode::Hello { node: node.into(), seen, version: env!("CARGO_PKG_VERSION").into() };
     sender.json(&hello).await?;
     let first = rt::timeout(WELCOME_MAX, receiver.json::<ToNode>()).await;
     match first.ok_or_else(|| closed("the member did not answer in time"))?? {
-        Some(ToNode::Elsewhere { leader }) => return Ok(Ended::Elsewhere(leader)),
-        Some(word @ ToNode::Welcome { .. }) => {
-            // What was to be said to the last member is void: everything is said anew.
-            while mail.try_recv().is_ok() {}
-            welcome();
-            heard.send(word).await.map_err(|_| closed("the agent ends"))?;
+        Some(ToNode::Elsewhere { leader }) => return Ok(SessionEnd::Redirected(leader)),
+        Some(message @ ToNode::Welcome { .. }) => {
+            // Drop messages that were queued for the previous session. The sync loop sends its reports again.
+            while outbox.try_recv().is_ok() {}
+            on_welcome();
+            inbox.send(message).await.map_err(|_| closed("the agent is stopping"))?;
         }
-        Some(_) => return Err(FrameError::Garbage("the first word of a member must be welcome".into()).into()),
+        Some(_) => return Err(FrameError::Garbage("the first message of a member must be Welcome".into()).into()),
         None => return Err(closed("the member gave no answer")),
     }
-    let hearing = std::pin::pin!(hear(receiver, heard));
-    let saying = std::pin::pin!(say(sender, mail));
+    let receiving = std::pin::pin!(receive(receiver, inbox));
+    let sending = std::pin::pin!(send(sender, outbox));
     let closing = std::pin::pin!(session.closed());
-    let talk = futures::future::select(hearing, saying);
+    let both = futures::future::select(receiving, sending);
     use futures::future::Either::{Left, Right};
-    Ok(Ended::Broken(match futures::future::select(talk, closing).await {
-        Left((Left((why, _)) | Right((why, _)), _)) | Right((why, _)) => why,
+    Ok(SessionEnd::Failed(match futures::future::select(both, closing).await {
+        Left((Left((error, _)) | Right((error, _)), _)) | Right((error, _)) => error,
     }))
 }
 
-async fn hear(mut receiver: Receiver, heard: &mpsc::Sender<ToNode>) -> LinkError {
+async fn receive(mut receiver: Receiver, inbox: &mpsc::Sender<ToNode>) -> LinkError {
     loop {
         match receiver.json::<ToNode>().await {
-            Ok(Some(word)) => {
-                if heard.send(word).await.is_err() {
-                    return LinkError::Closed("the agent ends".into());
+            Ok(Some(message)) => {
+                if inbox.send(message).await.is_err() {
+                    return LinkError::Closed("the agent is stopping".into());
                 }
             }
-            Ok(None) => return LinkError::Closed("the member has said its last".into()),
-            Err(why) => return why,
+            Ok(None) => return LinkError::Closed("the member closed the stream".into()),
+            Err(error) => return error,
         }
     }
 }
 
-async fn say(mut sender: Sender, mail: &mut mpsc::Receiver<FromNode>) -> LinkError {
-    while let Some(word) = mail.recv().await {
-        if let Err(why) = sender.json(&word).await {
-            return why;
+async fn send(mut sender: Sender, outbox: &mut mpsc::Receiver<FromNode>) -> LinkError {
+    while let Some(message) = outbox.recv().await {
+        if let Err(error) = sender.json(&message).await {
+            return error;
         }
     }
-    LinkError::Closed("the agent ends".into())
+    LinkError::Closed("the agent is stopping".into())
 }

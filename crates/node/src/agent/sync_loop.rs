@@ -1,746 +1,695 @@
-//! The agent's loop: words of the cluster, changes of the runtime and outcomes of actions in; plans' actions and reports out.
-//! It decides nothing itself: what is to be done is the plan's to say, what is to be said is `pod::status`'s.
+//! The agent's event loop (kubelet: `syncLoop`). It turns the leader's messages and the runtime's changes into pod actions and status
+//! reports. `pod::plan` decides the actions and `pod::status` the status.
+//!
+//! The loop never waits for the runtime, the network or a disk: its handlers are not `async`. Each such call runs in its own task and
+//! returns as a [`LoopEvent`], so a call that hangs delays only the pod that needs it.
 use super::actions::{self, ActionRequest, ActionResult, PodInterfaces};
-use super::events::{Event, Told, back_offs};
+use super::events::{Event, EventRecorder, back_offs};
+use super::health::{self, HealthUpdate, NodeHealth};
 use super::machine::Machine;
-use super::object_cache::{Name, ObjectCache};
+use super::network_sync::{NetworkInterfaces, NetworkPart, NetworkSync, dns_config_key};
+use super::object_cache::{ENDPOINT_SLICES, ObjectCache, ObjectKey, ROUTES};
+use super::orphans::Orphans;
 use super::pod_state::PodState;
-use super::resolver::{self, Cluster};
-use super::upkeep::{Part, Trouble, Upkeep};
+use super::pressure::ResourceMeter;
+use super::resolver::{self, PodDefaults};
 use super::{node_object, observe};
-use crate::dns::{Known, Names};
-use crate::limits::{
-    MEASURE_EVERY, NODE_STATUS_EVERY, REGISTER_AGAIN, RELIST_EVERY, RELIST_WITHOUT_EVENTS, SERVICE_SETTLE,
-};
-use crate::network::PodNetwork;
+use crate::limits::{MEASURE_EVERY, NODE_STATUS_EVERY, REGISTER_AGAIN, RELIST_EVERY, RELIST_WITHOUT_EVENTS};
 use crate::network::address::Range;
-use crate::network::routes::{Reach, Route, Routes};
-use crate::pod::admission::{self, Rejection, Usage};
+use crate::pod::admission::{self, Rejection, Requests};
+use crate::pod::env::Sources;
 use crate::pod::plan::{Action, plan};
 use crate::pod::spec::Pod;
-use crate::pod::status::{self, Host};
-use crate::pod::storage::{self, Used};
-use crate::service::Services;
+use crate::pod::status::{self, HostInfo};
+use crate::pod::storage::{self, DiskUsage};
+use crate::runtime::{About, SandboxView};
 use api::injected_bugs::{Bug, injected};
 use api::revision::Millis;
 use link::message::{FromNode, ToNode};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Receiver, Sender, UnboundedReceiver, UnboundedSender};
 
 const PODS: &str = "pods";
 
-/// What can make the loop move.
+/// Everything that can change the loop's state, except time. Pods are named by uid.
 pub(crate) enum LoopEvent {
-    /// A session stands.
-    Linked,
-    Unlinked,
-    Heard(ToNode),
-    /// Something of the pod with this uid changed in the runtime.
-    Changed(String),
-    /// An action of a pod has ended.
-    Done(String, ActionResult),
-    /// What people are to be told of a pod.
-    Tell(String, Event),
-    Kept(Part, Result<Option<String>, String>),
-    Swept,
-    /// The disk of pods with a limit on it was measured.
-    Measured(Vec<(String, Used)>),
-}
-
-/// What is kept up to date on the machine for all pods together.
-#[derive(Clone)]
-pub(crate) struct Ground {
-    pub(crate) services: Arc<dyn Services>,
-    pub(crate) routes: Arc<dyn Routes>,
-    pub(crate) names: Arc<dyn Names>,
+    Connected,
+    Disconnected,
+    Message(ToNode),
+    /// The runtime announced a change of a pod's sandbox or containers.
+    RuntimeChanged(String),
+    PodListed(String, Result<Vec<SandboxView>, String>),
+    ActionFinished(String, ActionResult),
+    VolumesRefreshed(String, Result<(), String>),
+    DiskMeasured(String, DiskUsage),
+    /// An action recorded a Kubernetes Event.
+    PodEvent(String, Event),
+    NetworkUpdated(NetworkPart, Result<Option<String>, String>),
+    Health(HealthUpdate),
+    /// The pods that have a sandbox or volumes here and were unknown when the search began.
+    OrphansListed(Result<BTreeSet<String>, String>),
+    OrphanRemoved(String, Result<(), String>),
 }
 
 pub(crate) struct SyncLoop {
-    tools: Arc<PodInterfaces>,
-    ground: Ground,
+    interfaces: Arc<PodInterfaces>,
+    runtime: About,
     machine: Machine,
-    held: ObjectCache,
-    entries: BTreeMap<String, PodState>,
-    cluster: Cluster,
-    told: Told,
+    defaults: PodDefaults,
+    cache: ObjectCache,
+    /// By uid.
+    pods: BTreeMap<String, PodState>,
+    orphans: Orphans,
+    network: NetworkSync,
+    health: NodeHealth,
+    recorder: EventRecorder,
     outbox: Sender<FromNode>,
-    happened: UnboundedSender<LoopEvent>,
-    tell: UnboundedSender<(String, Event)>,
-    linked: bool,
-    /// Everything that is wanted here has been told at least once: what is not wanted may be taken away.
-    complete: bool,
-    /// A session has begun, and not everything is told yet: then all that was said and not answered is said again.
-    greeted: bool,
-    sweeping: bool,
-    /// The node's own object is to be said again then.
+    events: UnboundedSender<LoopEvent>,
+    pod_events: (UnboundedSender<(String, Event)>, UnboundedReceiver<(String, Event)>),
+    /// Requests a new list of images.
+    relist_images: Sender<()>,
+    connected: bool,
+    /// The cache has been complete at least once. Only then may the agent remove pods and rules that are not in it.
+    cache_synced: bool,
+    /// A session has started. Unacknowledged reports are sent again when the cache has caught up.
+    new_session: bool,
+    /// The id of the last report or token request.
+    last_request: u64,
+    /// The time of the next update of the Node object.
     register_at: Option<u64>,
-    upkeep: BTreeMap<Part, Upkeep>,
-    reports: u64,
-    /// The disk of pods is measured then.
+    /// The time of the next measurement of the pods' disk usage.
     measure_at: u64,
 }
 
 impl SyncLoop {
+    /// Also starts the health checks, which end with the loop.
     #[must_use]
     pub(crate) fn new(
-        tools: Arc<PodInterfaces>,
-        ground: Ground,
+        interfaces: Arc<PodInterfaces>,
+        network: NetworkInterfaces,
         machine: Machine,
+        meter: Arc<dyn ResourceMeter>,
         outbox: Sender<FromNode>,
-        happened: UnboundedSender<LoopEvent>,
+        events: UnboundedSender<LoopEvent>,
     ) -> Self {
-        let cluster =
-            Cluster { resolver: machine.resolver.clone(), memory_bytes: machine.memory_bytes, ..Cluster::default() };
-        let (tell, mut hears) = mpsc::unbounded_channel();
-        let told = happened.clone();
-        rt::spawn("pod events", async move {
-            while let Some((uid, event)) = hears.recv().await {
-                if told.send(LoopEvent::Tell(uid, event)).is_err() {
-                    break;
-                }
-            }
-        });
+        let sender = events.clone();
+        let send = move |update| sender.send(LoopEvent::Health(update)).is_ok();
+        let (resolver, memory_bytes) = (machine.resolver.clone(), machine.memory_bytes);
         Self {
-            tools,
-            ground,
+            relist_images: health::start_checks(&interfaces.runtime, meter, send),
+            runtime: interfaces.runtime.about(),
+            network: NetworkSync::new(network, &machine.ip),
+            interfaces,
             machine,
-            held: ObjectCache::default(),
-            entries: BTreeMap::new(),
-            cluster,
-            told: Told::default(),
+            defaults: PodDefaults { resolver, memory_bytes, ..PodDefaults::default() },
+            cache: ObjectCache::default(),
+            pods: BTreeMap::new(),
+            orphans: Orphans::default(),
+            health: NodeHealth::default(),
+            recorder: EventRecorder::default(),
             outbox,
-            happened,
-            tell,
-            linked: false,
-            complete: false,
-            greeted: false,
-            sweeping: false,
+            events,
+            pod_events: mpsc::unbounded_channel(),
+            connected: false,
+            cache_synced: false,
+            new_session: false,
+            last_request: 0,
             register_at: None,
-            upkeep: Part::ALL.map(|part| (part, Upkeep::default())).into(),
-            reports: 0,
             measure_at: 0,
         }
     }
 
-    /// Runs for ever: dropping it ends it, and disturbs no pod. `seen` is told the last revision that was folded.
+    /// Runs until the future is dropped, which affects no pod. Stores the cache's revision in `revision`.
     pub(crate) async fn run(
         mut self,
-        mut happened: UnboundedReceiver<LoopEvent>,
-        mut heard: Receiver<ToNode>,
-        seen: Arc<std::sync::atomic::AtomicU64>,
+        mut events: UnboundedReceiver<LoopEvent>,
+        mut inbox: Receiver<ToNode>,
+        revision: Arc<AtomicU64>,
     ) {
+        let mut timer = rt::sleep(Duration::ZERO);
         loop {
-            let wait = Duration::from_millis(self.next_wake().saturating_sub(rt::wall()));
             let next = std::future::poll_fn(|context| {
-                // Outcomes first: they free what words may ask for again.
-                if let std::task::Poll::Ready(Some(one)) = happened.poll_recv(context) {
-                    return std::task::Poll::Ready(one);
+                if let Poll::Ready(Some((uid, event))) = self.pod_events.1.poll_recv(context) {
+                    return Poll::Ready(Some(LoopEvent::PodEvent(uid, event)));
                 }
-                match heard.poll_recv(context) {
-                    std::task::Poll::Ready(Some(word)) => std::task::Poll::Ready(LoopEvent::Heard(word)),
-                    _ => std::task::Poll::Pending,
+                // Results come before messages, because they free resources that new pods may need.
+                if let Poll::Ready(Some(event)) = events.poll_recv(context) {
+                    return Poll::Ready(Some(event));
                 }
+                if let Poll::Ready(Some(message)) = inbox.poll_recv(context) {
+                    return Poll::Ready(Some(LoopEvent::Message(message)));
+                }
+                Pin::new(&mut timer).poll(context).map(|()| None)
             });
-            if let Some(one) = rt::timeout(wait, next).await {
-                self.handle(one).await;
+            if let Some(event) = next.await {
+                self.handle(event);
             }
-            seen.store(self.held.seen, std::sync::atomic::Ordering::SeqCst);
-            self.timers().await;
+            revision.store(self.cache.revision, Ordering::SeqCst);
+            let now = rt::wall();
+            self.run_timers(now);
+            timer.reset(rt::now().after(Duration::from_millis(self.next_timer(now).saturating_sub(now))));
         }
     }
 
-    /// When something can be done next. What is due but cannot be done yet does not count: it would be tried without end.
-    fn next_wake(&self) -> u64 {
-        let pods = self.entries.values().map(|entry| entry.wake);
-        let far = rt::wall() + RELIST_EVERY;
-        let register = self.register_at.filter(|_| self.linked);
-        let upkeep = self.upkeep.values().filter(|_| self.complete).filter_map(Upkeep::wake);
-        pods.chain(register).chain(upkeep).min().unwrap_or(far).min(far)
+    /// Runs a call in its own task, where it may hang or block, and sends its result to the loop.
+    fn spawn(&self, name: &'static str, call: impl Future<Output = LoopEvent> + Send + 'static) {
+        let events = self.events.clone();
+        rt::spawn_may_block(name, async move {
+            // If the agent has stopped, the next one finds the effect in the runtime.
+            let _ = events.send(call.await);
+        });
     }
 
-    /// These parts are written soon: what changes meanwhile is written with it.
-    fn keep(&mut self, parts: &[Part]) {
-        let at = rt::wall() + SERVICE_SETTLE;
-        self.upkeep.iter_mut().filter(|(part, _)| parts.contains(part)).for_each(|(_, upkeep)| upkeep.plan(at));
+    /// The time of the next timer. Work that cannot start yet is left out, because the loop would spin on it.
+    fn next_timer(&self, now: u64) -> u64 {
+        let pods = self.pods.values().map(|state| state.sync_at);
+        let register = self.register_at.filter(|_| self.connected);
+        let cleanup = [self.network.next_update(), self.orphans.next_search()];
+        let cleanup = cleanup.into_iter().flatten().filter(|_| self.cache_synced);
+        pods.chain(register).chain(cleanup).fold(now + RELIST_EVERY, u64::min)
     }
 
-    async fn handle(&mut self, happened: LoopEvent) {
-        match happened {
-            LoopEvent::Linked => self.linked = true,
-            LoopEvent::Unlinked => {
-                self.linked = false;
-                self.register_at = None;
+    fn run_timers(&mut self, now: u64) {
+        if self.measure_at <= now {
+            self.measure_disk_usage(now);
+        }
+        if self.connected && self.register_at.is_some_and(|at| at <= now) {
+            self.register(now);
+        }
+        if self.cache_synced {
+            while let Some(part) = self.network.begin_due(now) {
+                let update = self.network.update(part, &self.cache, self.pod_range(), &self.defaults.domain);
+                self.spawn(part.name(), async move { LoopEvent::NetworkUpdated(part, update.await) });
             }
-            LoopEvent::Heard(word) => self.hear(word).await,
-            LoopEvent::Changed(uid) => self.look(&uid).await,
-            LoopEvent::Done(uid, finished) => {
-                if matches!(&finished, ActionResult::Image(_, Ok(image)) if image.pulled) {
-                    // The Node lists it soon, not only with the next refresh of its status.
-                    let soon = rt::wall() + REGISTER_AGAIN;
-                    self.register_at = self.register_at.map(|planned| planned.min(soon));
-                }
-                if let Some(entry) = self.entries.get_mut(&uid) {
-                    entry.finish(finished, rt::wall());
-                }
-                self.look(&uid).await;
+            if self.orphans.begin_search(now) && !injected(Bug::NeverSweeps) {
+                self.list_orphans();
             }
-            LoopEvent::Tell(uid, event) => self.say_event(&uid, &event),
-            LoopEvent::Kept(part, result) => self.kept(part, result),
-            LoopEvent::Swept => self.sweeping = false,
-            LoopEvent::Measured(all) => {
-                self.measure_at = rt::wall() + MEASURE_EVERY;
-                for (uid, used) in all {
-                    self.measured(&uid, &used).await;
-                }
-            }
+        }
+        for uid in self.select_pods(|state| state.sync_at <= now) {
+            self.request_sync(&uid);
         }
     }
 
-    async fn hear(&mut self, word: ToNode) {
-        match word {
+    fn handle(&mut self, event: LoopEvent) {
+        match event {
+            LoopEvent::Connected => self.connected = true,
+            LoopEvent::Disconnected => (self.connected, self.register_at) = (false, None),
+            LoopEvent::Message(message) => self.handle_message(message),
+            LoopEvent::RuntimeChanged(uid) => self.request_sync(&uid),
+            LoopEvent::PodListed(uid, listing) => self.handle_listing(&uid, listing),
+            LoopEvent::ActionFinished(uid, result) => {
+                if matches!(&result, ActionResult::Image(_, Ok(image)) if image.pulled) {
+                    // A full channel means that a listing is already requested.
+                    let _ = self.relist_images.try_send(());
+                }
+                if let Some(state) = self.pods.get_mut(&uid) {
+                    state.listing.defer(result);
+                }
+                self.request_sync(&uid);
+            }
+            LoopEvent::VolumesRefreshed(uid, result) => self.handle_refreshed_volumes(&uid, result),
+            LoopEvent::DiskMeasured(uid, usage) => self.evict_if_over_limit(&uid, &usage),
+            LoopEvent::PodEvent(uid, event) => self.record_pod_event(&uid, &event),
+            LoopEvent::NetworkUpdated(part, result) => {
+                if self.network.finish(part, result, rt::wall()) && part.condition().is_some() && self.connected {
+                    self.register_at = Some(0);
+                    self.record_network_event(part);
+                }
+            }
+            LoopEvent::Health(update) => {
+                if self.health.apply(update) {
+                    self.register_at = self.register_at.map(|at| at.min(rt::wall() + REGISTER_AGAIN));
+                }
+            }
+            LoopEvent::OrphansListed(listing) => self.remove_orphans(listing),
+            LoopEvent::OrphanRemoved(uid, result) => self.orphans.finish_removal(&uid, result, rt::wall()),
+        }
+    }
+
+    fn handle_message(&mut self, message: ToNode) {
+        match message {
             ToNode::Welcome { full, cluster_domain, .. } => {
-                self.cluster.domain = cluster_domain;
-                self.held.begin(full);
-                self.greeted = true;
-                // Whatever was on its way to another member is said again.
+                self.defaults.domain = cluster_domain;
+                self.cache.begin_session(full);
+                self.new_session = true;
                 if !injected(Bug::SaysOnce) {
-                    self.entries.values_mut().for_each(PodState::send_again);
+                    self.pods.values_mut().for_each(PodState::send_again);
                 }
-                self.entries.values_mut().for_each(|entry| entry.tokens.forget_asked());
+                self.pods.values_mut().for_each(|state| state.tokens.forget_requests());
             }
-            ToNode::Set { resource, object } => match serde_json::from_str::<Value>(object.get()) {
-                Ok(object) => {
-                    let name = self.held.set(&resource, object);
-                    self.changed(&name).await;
-                }
-                Err(why) => tracing::warn!(resource, %why, "an object that cannot be read was told"),
+            ToNode::Set { resource, object } => match self.cache.insert(resource, object.get()) {
+                Ok(key) => self.handle_change(&key),
+                Err(error) => tracing::warn!(error, "cannot parse an object from the leader; ignoring it"),
             },
             ToNode::Gone { resource, namespace, name } => {
-                let name = Name::new(&resource, &namespace, &name);
-                self.held.gone(&name);
-                self.changed(&name).await;
+                let key = ObjectKey { resource, namespace, name };
+                self.cache.remove(&key);
+                self.handle_change(&key);
             }
-            ToNode::Through { revision } => {
-                for name in self.held.through(revision) {
-                    self.changed(&name).await;
-                }
-                if self.register_at.is_none() {
-                    self.register_at = Some(0);
-                }
-                if !self.complete {
-                    self.complete = true;
-                    self.keep(&Part::ALL);
-                    self.sweep();
-                }
-                self.admit_new().await;
-                self.resize_pods().await;
-                if std::mem::take(&mut self.greeted) {
-                    let all: Vec<String> = self.entries.keys().cloned().collect();
-                    all.iter().for_each(|uid| self.ask_tokens(uid));
-                    all.iter().for_each(|uid| self.report(uid));
-                    // A trouble may have begun while there was no session.
-                    Part::ALL.into_iter().for_each(|part| self.record_trouble(part));
-                }
-            }
+            ToNode::Through { revision } => self.handle_bookmark(revision),
             ToNode::Reported { id, error, .. } => {
                 let now = rt::wall();
-                self.entries.values_mut().for_each(|entry| entry.answered(id, &error, now));
+                self.pods.values_mut().for_each(|state| state.handle_response(id, &error, now));
             }
             ToNode::Token { id, token, expires, error } => {
-                let answer = if error.is_empty() { Ok((token, expires)) } else { Err(error.as_str()) };
-                self.token_came(id, answer).await;
+                self.handle_token(id, if error.is_empty() { Ok((token, expires)) } else { Err(&error) });
             }
             ToNode::Pong { .. } | ToNode::Elsewhere { .. } => {}
         }
     }
 
-    /// The object called `name` is another now, or gone.
-    async fn changed(&mut self, name: &Name) {
-        match name.resource.as_str() {
-            PODS => self.pod_changed(name).await,
-            "services" | "endpointslices.discovery.k8s.io" => self.keep(&[Part::Services, Part::Names]),
-            "routes" => self.keep(&[Part::Routes, Part::Services]),
-            "nodes" if name.name == self.tools.node => self.node_changed(name),
+    /// The leader has sent all changes up to `revision`.
+    fn handle_bookmark(&mut self, revision: u64) {
+        for key in self.cache.advance(revision) {
+            self.handle_change(&key);
+        }
+        self.register_at.get_or_insert(0);
+        if !std::mem::replace(&mut self.cache_synced, true) {
+            self.network.schedule(&NetworkPart::ALL, rt::wall());
+            self.orphans.schedule_search(0);
+        }
+        self.admit_new_pods();
+        self.resize_pods();
+        if std::mem::take(&mut self.new_session) {
+            for uid in self.select_pods(|_| true) {
+                self.request_tokens(&uid);
+                self.report_status(&uid);
+            }
+            // A problem may have started while there was no session.
+            NetworkPart::ALL.into_iter().for_each(|part| self.record_network_event(part));
+        }
+    }
+
+    /// An object in the cache was added, changed or removed.
+    fn handle_change(&mut self, key: &ObjectKey) {
+        let now = rt::wall();
+        match key.resource.as_str() {
+            PODS => self.handle_pod_change(key),
+            "services" | ENDPOINT_SLICES => self.network.schedule(&[NetworkPart::Services, NetworkPart::Dns], now),
+            ROUTES => self.network.schedule_routes(&self.cache, now),
+            "nodes" if key.name == self.interfaces.node => self.handle_node_change(),
             "configmaps" | "secrets" => {
-                if *name == dns_settings() {
-                    self.keep(&[Part::Names]);
+                if *key == dns_config_key() {
+                    self.network.schedule(&[NetworkPart::Dns], now);
                 }
-                self.refresh(|_, entry| entry.namespace == name.namespace);
+                for uid in self.select_pods(|state| state.namespace == key.namespace) {
+                    self.invalidate_volumes(&uid);
+                }
             }
             _ => {}
         }
     }
 
-    async fn pod_changed(&mut self, name: &Name) {
-        let object = self.held.get(name).cloned();
-        let uid = object.as_ref().and_then(|object| object["metadata"]["uid"].as_str()).unwrap_or_default().to_owned();
-        let now = Millis(rt::wall()).rfc3339();
-        let others: Vec<String> = self
-            .entries
-            .iter()
-            .filter(|(known, entry)| entry.namespace == name.namespace && entry.name == name.name && **known != uid)
-            .map(|(uid, _)| uid.clone())
-            .collect();
-        for other in others {
-            if let Some(entry) = self.entries.get_mut(&other) {
-                entry.forsake(&now);
+    fn handle_pod_change(&mut self, key: &ObjectKey) {
+        let uid = self.cache.get(key).and_then(|pod| pod["metadata"]["uid"].as_str()).unwrap_or_default().to_owned();
+        for other in self.select_pods(|state| state.namespace == key.namespace && state.name == key.name) {
+            if let Some(state) = self.pods.get_mut(&other).filter(|_| other != uid) {
+                state.mark_deleted(&Millis(rt::wall()).rfc3339());
+                self.request_sync(&other);
             }
-            self.look(&other).await;
         }
-        if let Some(object) = object.filter(|_| !uid.is_empty()) {
-            let shown = match self.entries.get_mut(&uid) {
-                Some(entry) => entry.want(&object),
-                None => self.entries.insert(uid.clone(), PodState::new(&object)).is_some(),
-            };
-            if shown {
-                self.refresh(|known, _| *known == uid);
-            }
-            self.look(&uid).await;
+        let Some(object) = self.cache.get(key).filter(|_| !uid.is_empty()) else { return };
+        match self.pods.get_mut(&uid).map(|state| state.update(object)) {
+            None => _ = self.pods.insert(uid.clone(), PodState::new(object)),
+            Some(true) => self.invalidate_volumes(&uid),
+            Some(false) => {}
         }
+        self.request_sync(&uid);
     }
 
-    /// Decides about pods that are new here, the oldest first: now everything is told that takes room on this node.
-    async fn admit_new(&mut self) {
-        let new = self.entries.iter().filter(|(_, entry)| entry.admission.is_none());
-        let born = |entry: &PodState| {
-            entry.pod.as_ref().map(|pod| pod.metadata.creation_timestamp.clone()).unwrap_or_default()
+    fn handle_node_change(&mut self) {
+        self.network.schedule(&NetworkPart::ALL, rt::wall());
+        let Some(node) = self.node() else {
+            return tracing::warn!("the Node object was deleted; start the agent with a new token to register again");
         };
-        let mut new: Vec<(String, String)> = new.map(|(uid, entry)| (born(entry), uid.clone())).collect();
-        new.sort();
-        for (_, uid) in new {
-            let node = self.held.get(&Name::new("nodes", "", &self.tools.node));
-            let Some(entry) = self.entries.get(&uid) else { continue };
-            let pod = self.held.get(&Name::new(PODS, &entry.namespace, &entry.name));
-            let (Some(node), Some(pod)) = (node, pod) else { continue };
-            let others: Vec<&Usage> =
-                self.entries.values().filter(|other| other.takes_room()).map(|other| &other.usage).collect();
-            let admission = admission::check(pod, node, &others);
+        let mut outdated = node_object::has_new_resources(&node["status"]);
+        if let Some(cidr) = self.pod_cidr().filter(|_| self.interfaces.network.is_some()) {
+            let (interfaces, cidr) = (self.interfaces.clone(), cidr.to_owned());
+            rt::blocking("pod CIDR", move || interfaces.set_pod_cidr(&cidr));
+            // Answering every change would never end: two updates with different timestamps would trigger each other.
+            outdated |= node_object::is_ready(node) != Some(self.not_ready_message().is_none());
+            outdated |= injected(Bug::AnswersItself);
+        }
+        if outdated {
+            self.register_at = Some(0);
+        }
+    }
+
+    /// Admits or rejects new pods, the oldest first. The cache must have all pods of this node.
+    fn admit_new_pods(&mut self) {
+        let mut new = self.select_pods(|state| state.admission.is_none());
+        new.sort_by_key(|uid| self.pods[uid].pod.as_ref().ok().map(|pod| &pod.metadata.creation_timestamp));
+        for uid in new {
+            let state = &self.pods[&uid];
+            let pod = self.cache.get(&ObjectKey::new(PODS, &state.namespace, &state.name));
+            let (Some(node), Some(pod)) = (self.node(), pod) else { continue };
+            let admission = admission::check(pod, node, &self.allocated_to_others(&uid));
             if let Err(Rejection { reason, message }) = &admission {
-                self.say_event(&uid, &Event::warning(reason.clone(), "", message.clone()));
+                self.record_pod_event(&uid, &Event::warning(reason.clone(), "", message.clone()));
             }
-            if let Some(entry) = self.entries.get_mut(&uid) {
-                entry.admission = Some(admission);
+            if let Some(state) = self.pods.get_mut(&uid) {
+                state.admission = Some(admission);
             }
-            self.look(&uid).await;
+            self.request_sync(&uid);
         }
     }
 
-    /// Gives pods the resources that they ask for, as far as the node has them.
-    async fn resize_pods(&mut self) {
-        let asking = self.entries.iter().filter(|(_, entry)| entry.asked().is_some());
-        let asking: Vec<String> = asking.map(|(uid, _)| uid.clone()).collect();
-        for uid in asking {
-            let Some(node) = self.held.get(&Name::new("nodes", "", &self.tools.node)) else { return };
-            let others = self.entries.iter().filter(|(other, entry)| **other != uid && entry.takes_room());
-            let others: Vec<&Usage> = others.map(|(_, entry)| &entry.usage).collect();
-            let Some(usage) = self.entries.get(&uid).and_then(PodState::asked) else { continue };
-            let fits = admission::resize(usage, node, &others);
-            if self.entries.get_mut(&uid).is_some_and(|entry| entry.resize(fits)) {
-                self.look(&uid).await;
+    /// Applies the pending resizes for which the node has enough resources.
+    fn resize_pods(&mut self) {
+        for uid in self.select_pods(|state| state.pending_resize().is_some()) {
+            let (Some(node), Some(requests)) = (self.node(), self.pods[&uid].pending_resize()) else { continue };
+            let fits = admission::resize(requests, node, &self.allocated_to_others(&uid));
+            if self.pods.get_mut(&uid).is_some_and(|state| state.resize(fits)) {
+                self.request_sync(&uid);
             }
         }
     }
 
-    fn node_changed(&mut self, name: &Name) {
-        if self.held.get(name).is_none() {
-            tracing::warn!("this machine's Node was deleted; it comes back when the agent is started with a new token");
+    fn allocated_to_others(&self, uid: &str) -> Vec<&Requests> {
+        let others = self.pods.iter().filter(|(other, state)| *other != uid && state.holds_resources());
+        others.map(|(_, state)| &state.usage).collect()
+    }
+
+    /// Lists the pod's containers. [`Self::sync_pod`] runs when the listing arrives.
+    fn request_sync(&mut self, uid: &str) {
+        let sync_at = self.next_relist();
+        let Some(state) = self.pods.get_mut(uid) else { return self.orphans.schedule_search(0) };
+        if state.admission.is_none() && state.skips_admission() {
+            state.admission = Some(Ok(()));
         }
-        if self.held.get(name).is_some_and(|node| node_object::has_new_resources(&node["status"])) {
-            self.register_at = Some(0);
-        }
-        self.keep(&Part::ALL);
-        let cidr = self.held.get(name).and_then(|node| node["spec"]["podCIDR"].as_str()).unwrap_or_default().to_owned();
-        let Some(network) = self.tools.network.as_ref().filter(|_| !cidr.is_empty()) else { return };
-        if let Err(why) = network.set_range(&cidr) {
-            tracing::warn!(cidr, why, "the node's podCIDR is of no use");
-        }
-        // Only what is not said yet: two words under way, each an answer to the other's, would never end.
-        let conditions = self.held.get(name).and_then(|node| node["status"]["conditions"].as_array());
-        let ready =
-            conditions.is_some_and(|all| all.iter().any(|one| one["type"] == "Ready" && one["status"] == "True"));
-        if !ready || injected(Bug::AnswersItself) {
-            self.register_at = Some(0);
+        state.sync_at = sync_at;
+        if state.listing.request() {
+            let (runtime, uid) = (self.interfaces.runtime.clone(), uid.to_owned());
+            self.spawn("pod listing", async move {
+                let listing = health::with_timeout(runtime.list(Some(&uid))).await;
+                LoopEvent::PodListed(uid, listing)
+            });
         }
     }
 
-    /// Asks for the tokens that the pod's volumes need, or will need soon.
-    fn ask_tokens(&mut self, uid: &str) {
-        let now = rt::wall();
-        let Some(entry) = self.entries.get_mut(uid) else { return };
-        let Ok(pod) = &entry.pod else { return };
-        if pod.metadata.deletion_timestamp.is_none() && !entry.gone && !entry.removed {
-            if let Some(at) = entry.tokens.wake(pod).filter(|at| *at > now) {
-                entry.wake = entry.wake.min(at);
-            }
-            for key in entry.tokens.due(pod, now).into_iter().filter(|_| self.linked) {
-                self.reports += 1;
-                let id = self.reports;
-                let word = FromNode::Token {
-                    id,
-                    namespace: entry.namespace.clone(),
-                    pod: entry.name.clone(),
-                    uid: uid.to_owned(),
-                    audience: key.audience.clone(),
-                    seconds: key.seconds,
-                };
-                // A full outbox means that the member hears slowly: it is asked at the next look.
-                if self.outbox.try_send(word).is_ok() {
-                    entry.tokens.asked(key, id, now);
-                }
-            }
-        }
+    fn next_relist(&self) -> u64 {
+        rt::wall() + if self.runtime.events { RELIST_EVERY } else { RELIST_WITHOUT_EVENTS }
     }
 
-    async fn token_came(&mut self, id: u64, answer: Result<(String, u64), &str>) {
-        let now = rt::wall();
-        let mut entries = self.entries.iter_mut();
-        let own = entries.find_map(|(uid, entry)| entry.token(id, answer.clone(), now).then(|| uid.clone()));
-        let Some(uid) = own else { return };
-        if let Err(why) = answer
-            && self.entries.get(&uid).is_some_and(|entry| !entry.seen.volumes_ready)
-        {
-            self.say_event(&uid, &Event::warning("FailedMount", "", why.to_owned()));
+    fn handle_listing(&mut self, uid: &str, listing: Result<Vec<SandboxView>, String>) {
+        let (now, sync_at) = (rt::wall(), self.next_relist());
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        for result in state.listing.finish(listing.is_ok()) {
+            state.finish(result, now);
         }
-        self.refresh(|known, _| *known == uid);
-        self.look(&uid).await;
-    }
-
-    /// Files of volumes follow what they are made of.
-    fn refresh(&mut self, which: impl Fn(&String, &PodState) -> bool) {
-        for (_, entry) in self.entries.iter().filter(|(uid, entry)| entry.seen.volumes_ready && which(uid, entry)) {
-            let Ok(pod) = &entry.pod else { continue };
-            if pod.spec.volumes.is_empty() || entry.gone || entry.removed || !entry.tokens.complete(pod) {
-                continue;
-            }
-            let sources = self.sources(pod, entry);
-            if let Err(why) = self.tools.volumes.make(pod, &sources) {
-                tracing::info!(pod = pod.metadata.name, why, "a volume was not brought up to date");
-                // The loop itself hears it: it ends later than this.
-                let _ = self.tell.send((pod.metadata.uid.clone(), Event::warning("FailedMount", "", why)));
-            }
-        }
-    }
-
-    fn sources(&self, pod: &Pod, entry: &PodState) -> crate::pod::env::Sources {
-        let mut sources = self.held.sources(&pod.metadata.namespace);
-        sources.tokens = entry.tokens.texts();
-        sources.node_name.clone_from(&self.tools.node);
-        sources.host_ip.clone_from(&self.machine.ip);
-        sources.pod_ips = entry.seen.sandbox.as_ref().map(|sandbox| sandbox.ips.clone()).unwrap_or_default();
-        (sources.cpu_milli, sources.memory_bytes) = (self.machine.cores * 1_000, self.machine.memory_bytes);
-        sources
-    }
-
-    /// Looks at one pod: what is seen of it, what is to be done, what is to be said.
-    async fn look(&mut self, uid: &str) {
-        let now = rt::wall();
-        if !self.entries.contains_key(uid) {
-            return self.sweep();
-        }
-        let views = self.tools.runtime.list(Some(uid)).await;
-        let about = self.tools.runtime.about();
-        let Some(entry) = self.entries.get_mut(uid) else { return };
-        if entry.admission.is_none() && entry.known() {
-            entry.admission = Some(Ok(()));
-        }
-        entry.wake = now + if about.events { RELIST_EVERY } else { RELIST_WITHOUT_EVENTS };
-        match views {
+        state.sync_at = sync_at;
+        match listing {
             Ok(views) => {
-                observe::fold(&mut entry.seen, &views, (!about.pod_network).then_some(self.machine.ip.as_str()));
-                if let (None, Ok(pod)) = (&entry.said, &entry.pod) {
-                    observe::recall(&mut entry.seen, &pod.status);
+                let host_ip = (!self.runtime.pod_network).then_some(self.machine.ip.as_str());
+                observe::apply_listing(&mut state.observed, &views, host_ip);
+                if let (None, Ok(pod)) = (&state.status, &state.pod) {
+                    observe::restore_probes(&mut state.observed, &pod.status);
                 }
+                self.sync_pod(uid, now);
             }
-            Err(why) => return tracing::warn!(uid, %why, "the runtime does not say how a pod is"),
-        }
-        if entry.admission.is_none() {
-            return;
-        }
-        if let Ok(pod) = entry.pod.clone() {
-            if entry.removed {
-                if entry.gone {
-                    self.entries.remove(uid);
-                    return;
-                }
-            } else {
-                entry.note_course(now);
-                if matches!(entry.admission, Some(Err(_))) && pod.metadata.deletion_timestamp.is_none() {
-                    return self.report(uid);
-                }
-                let plan = plan(&pod, &entry.seen, now);
-                if let Some(at) = plan.wake_at {
-                    entry.wake = entry.wake.min(at);
-                }
-                let complete = entry.tokens.complete(&pod);
-                self.ask_tokens(uid);
-                // Volumes wait for their tokens, whose coming makes it look again.
-                for action in plan.actions.into_iter().filter(|action| complete || *action != Action::Volumes) {
-                    self.act(uid, &pod, action, now);
-                }
+            Err(error) => {
+                tracing::warn!(pod = state.full_name(), error, "listing the pod's containers failed; will retry");
             }
-        } else if entry.gone {
-            self.entries.remove(uid);
-            return;
         }
-        self.report(uid);
+        if self.pods.get(uid).is_some_and(|state| state.listing.is_requested()) {
+            self.request_sync(uid);
+        }
     }
 
-    fn act(&mut self, uid: &str, pod: &Arc<Pod>, action: Action, now: u64) {
-        let Some(entry) = self.entries.get(uid) else { return };
-        let sources = self.sources(pod, entry);
-        let sandbox = entry.seen.sandbox.clone().unwrap_or_default();
+    /// Starts the pod's next actions and reports its status (kubelet: `SyncPod`).
+    fn sync_pod(&mut self, uid: &str, now: u64) {
+        let Some(state) = self.pods.get_mut(uid).filter(|state| state.admission.is_some()) else { return };
+        let Some(pod) = state.pod.clone().ok().filter(|_| !state.removed) else {
+            if state.deleted {
+                self.pods.remove(uid);
+            }
+            return self.report_status(uid);
+        };
+        state.record_termination(now);
+        if matches!(state.admission, Some(Ok(()))) || pod.metadata.deletion_timestamp.is_some() {
+            let plan = plan(&pod, &state.observed, now);
+            state.sync_at = state.sync_at.min(plan.wake_at.unwrap_or(u64::MAX));
+            let has_tokens = state.tokens.complete(&pod);
+            self.request_tokens(uid);
+            // Volumes wait for their tokens. The arrival of a token triggers another sync.
+            for action in plan.actions.into_iter().filter(|action| has_tokens || *action != Action::Volumes) {
+                self.start_action(uid, &pod, action, now);
+            }
+            self.refresh_volumes(uid);
+        }
+        self.report_status(uid);
+    }
+
+    fn start_action(&mut self, uid: &str, pod: &Arc<Pod>, action: Action, now: u64) {
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        state.begin(&action, now);
+        let sandbox = state.observed.sandbox.clone().unwrap_or_default();
         let ip = if pod.spec.host_network { Some(self.machine.ip.clone()) } else { sandbox.ips.first().cloned() };
-        let job = ActionRequest {
+        let request = ActionRequest {
             pod: pod.clone(),
-            action: action.clone(),
-            sources,
-            cluster: Cluster { dns: self.name_server(), ..self.cluster.clone() },
+            action,
+            sources: self.sources(&self.pods[uid]),
+            defaults: PodDefaults { dns: self.dns_server(), ..self.defaults.clone() },
+            pod_cidr: self.pod_cidr().map(str::to_owned),
             sandbox: sandbox.id,
             ip: ip.unwrap_or_else(|| "127.0.0.1".into()),
-            tell: self.tell.clone(),
+            events: self.pod_events.0.clone(),
         };
-        if let Some(entry) = self.entries.get_mut(uid) {
-            entry.begin(&action, now);
-        }
-        let (tools, happened, uid) = (self.tools.clone(), self.happened.clone(), uid.to_owned());
-        rt::spawn("pod action", async move {
-            let finished = actions::perform(tools, job).await;
-            // The loop may have ended; what was done is seen again by the next one.
-            let _ = happened.send(LoopEvent::Done(uid, finished));
-        });
+        let (interfaces, uid) = (self.interfaces.clone(), uid.to_owned());
+        self.spawn(
+            "pod action",
+            async move { LoopEvent::ActionFinished(uid, actions::perform(interfaces, request).await) },
+        );
     }
 
-    /// Whom pods here ask for names; nobody where they share the machine's network.
-    fn name_server(&self) -> Option<String> {
-        let service = self.held.get(&Name::new("services", "kube-system", "kube-dns"));
-        self.tools.runtime.about().pod_network.then(|| resolver::server(service, self.range())).flatten()
-    }
-
-    /// The addresses of this node's pods.
-    fn range(&self) -> Option<Range> {
-        let node = self.held.get(&Name::new("nodes", "", &self.tools.node));
-        node.and_then(|node| Range::parse(node["spec"]["podCIDR"].as_str()?).ok())
-    }
-
-    /// Says how the pod is, if that is news.
-    fn report(&mut self, uid: &str) {
-        let host = Host { ip: self.machine.ip.clone(), runtime: self.tools.runtime.about().scheme };
-        let now = rt::wall();
-        let Some(entry) = self.entries.get_mut(uid) else { return };
-        if !self.linked || entry.gone {
+    /// Sends the pod's status if it has changed.
+    fn report_status(&mut self, uid: &str) {
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        // Before the first listing, a restarted agent would report running containers as waiting.
+        if !self.connected || state.deleted || !state.listing.has_succeeded() {
             return;
         }
-        let status = match (&entry.pod, &entry.admission) {
-            _ if entry.removed => None,
-            (Ok(pod), Some(Err(why))) => Some(status::rejected(pod, why, entry.said.as_ref(), now)),
-            (Ok(pod), _) if status::only_in_log(pod, &entry.seen) => Some(pod.status.clone()),
-            (Ok(pod), _) => Some(status::make(pod, &entry.seen, entry.said.as_ref(), &host, now)),
-            (Err(why), _) => match entry.said.clone() {
-                Some(said) => Some(said),
-                None => Some(status::unreadable(why, &host, now)),
-            },
+        let (now, host) = (rt::wall(), HostInfo { ip: self.machine.ip.clone(), runtime: self.runtime.scheme.clone() });
+        let previous = state.status.as_ref();
+        let status = match (&state.pod, &state.admission) {
+            _ if state.removed => None,
+            (Ok(pod), Some(Err(rejection))) => Some(status::rejected(pod, rejection, previous, now)),
+            (Ok(pod), _) if status::is_frozen(pod, &state.observed) => Some(pod.status.clone()),
+            (Ok(pod), _) => Some(status::generate(pod, &state.observed, previous, &host, now)),
+            (Err(error), _) => Some(previous.cloned().unwrap_or_else(|| status::unreadable(error, &host, now))),
         };
         if let Some(status) = &status {
-            for event in back_offs(entry.said.as_ref(), status) {
-                let _ = self.tell.send((uid.to_owned(), event));
+            for event in back_offs(previous, status) {
+                let _ = self.pod_events.0.send((uid.to_owned(), event));
             }
-            entry.said = Some(status.clone());
+            state.status = Some(status.clone());
         }
-        if !entry.to_say(status.as_ref(), now) {
+        if !state.should_report(status.as_ref(), now) {
             return;
         }
-        self.reports += 1;
-        let id = self.reports;
-        let (namespace, name, uid) = (entry.namespace.clone(), entry.name.clone(), uid.to_owned());
-        let word = match status.as_ref().map(serde_json::value::to_raw_value) {
+        self.last_request += 1;
+        let (id, namespace, name, uid) = (self.last_request, state.namespace.clone(), state.name.clone(), uid.into());
+        let message = match status.as_ref().map(serde_json::value::to_raw_value) {
             None => FromNode::Removed { id, namespace, name, uid },
             Some(Ok(status)) => FromNode::Status { id, resource: PODS.into(), namespace, name, uid, status },
             Some(Err(_)) => return,
         };
-        // A full outbox means that the member hears slowly: it is said at the next look.
-        if self.outbox.try_send(word).is_ok() {
-            entry.sent = Some((id, status, now));
+        // If the outbox is full, the next sync sends the status.
+        if self.outbox.try_send(message).is_ok() {
+            state.sent = Some((id, status, now));
         }
     }
 
-    fn say_event(&mut self, uid: &str, event: &Event) {
-        let Some(Ok(pod)) = self.entries.get(uid).map(|entry| &entry.pod) else { return };
-        if !self.linked {
-            return;
+    /// Requests the service account tokens that are missing or due for renewal.
+    fn request_tokens(&mut self, uid: &str) {
+        let now = rt::wall();
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        let Some(pod) = state.live_pod().filter(|pod| pod.metadata.deletion_timestamp.is_none()) else { return };
+        if let Some(at) = state.tokens.next_due(&pod).filter(|at| *at > now) {
+            state.sync_at = state.sync_at.min(at);
         }
-        let told = self.told.object(&self.tools.node, pod, event, rt::wall());
-        self.send_event(told);
+        for key in state.tokens.due(&pod, now).into_iter().filter(|_| self.connected) {
+            self.last_request += 1;
+            let message = FromNode::Token {
+                id: self.last_request,
+                namespace: state.namespace.clone(),
+                pod: state.name.clone(),
+                uid: uid.to_owned(),
+                audience: key.audience.clone(),
+                seconds: key.seconds,
+            };
+            // If the outbox is full, the next sync sends the request.
+            if self.outbox.try_send(message).is_ok() {
+                state.tokens.record_request(key, self.last_request, now);
+            }
+        }
     }
 
-    fn send_event(&self, told: Option<Value>) {
-        if let Some(Ok(object)) = told.as_ref().map(serde_json::value::to_raw_value) {
-            // Events are for people: one that finds no room is lost.
+    fn handle_token(&mut self, id: u64, response: Result<(String, u64), &str>) {
+        let now = rt::wall();
+        let mut pods = self.pods.iter_mut();
+        let owner = pods.find_map(|(uid, state)| state.handle_token(id, response.clone(), now).then(|| uid.clone()));
+        let Some(uid) = owner else { return };
+        if let Err(error) = response
+            && !self.pods[&uid].observed.volumes_ready
+        {
+            self.record_pod_event(&uid, &Event::warning("FailedMount", "", error.to_owned()));
+        }
+        self.invalidate_volumes(&uid);
+        self.request_sync(&uid);
+    }
+
+    /// A source of the pod's volume files has changed.
+    fn invalidate_volumes(&mut self, uid: &str) {
+        if let Some(state) = self.pods.get_mut(uid) {
+            state.volumes_stale = true;
+        }
+        self.refresh_volumes(uid);
+    }
+
+    fn refresh_volumes(&mut self, uid: &str) {
+        let Some(pod) = self.pods.get_mut(uid).and_then(PodState::begin_volume_refresh) else { return };
+        let (volumes, sources, uid) = (self.interfaces.volumes.clone(), self.sources(&self.pods[uid]), uid.to_owned());
+        self.spawn(
+            "volume refresh",
+            async move { LoopEvent::VolumesRefreshed(uid, volumes.set_up(&pod, &sources).await) },
+        );
+    }
+
+    fn handle_refreshed_volumes(&mut self, uid: &str, result: Result<(), String>) {
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        state.finish_volume_refresh();
+        let terminating = state.observed.terminating_since.is_some();
+        if let Err(error) = result {
+            tracing::warn!(pod = state.full_name(), error, "updating a volume failed; the pod keeps the old files");
+            self.record_pod_event(uid, &Event::warning("FailedMount", "", error));
+        }
+        // The plan of a terminating pod has waited for this refresh.
+        if terminating { self.request_sync(uid) } else { self.refresh_volumes(uid) }
+    }
+
+    /// Measures the pods that have a storage limit.
+    fn measure_disk_usage(&mut self, now: u64) {
+        self.measure_at = now + MEASURE_EVERY;
+        let pods: Vec<Arc<Pod>> = self.pods.values_mut().filter_map(PodState::begin_measurement).collect();
+        for pod in pods {
+            let interfaces = self.interfaces.clone();
+            self.spawn("disk usage", async move {
+                LoopEvent::DiskMeasured(pod.metadata.uid.clone(), actions::disk_usage(&interfaces, &pod).await)
+            });
+        }
+    }
+
+    fn evict_if_over_limit(&mut self, uid: &str, usage: &DiskUsage) {
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        state.measuring = false;
+        let Some(message) = state.pod.as_ref().ok().and_then(|pod| storage::exceeded_limit(pod, usage)) else { return };
+        state.observed.evicted = Some(message.clone());
+        self.record_pod_event(uid, &Event::warning("Evicted", "", message));
+        self.request_sync(uid);
+    }
+
+    fn list_orphans(&self) {
+        let (interfaces, known) = (self.interfaces.clone(), self.select_pods(|_| true));
+        self.spawn("orphan listing", async move {
+            LoopEvent::OrphansListed(health::with_timeout(interfaces.runtime.list(None)).await.map(|views| {
+                let uids = views.into_iter().map(|view| view.uid).chain(interfaces.volumes.uids());
+                uids.filter(|uid| !known.contains(uid)).collect()
+            }))
+        });
+    }
+
+    fn remove_orphans(&mut self, listing: Result<BTreeSet<String>, String>) {
+        for uid in self.orphans.finish_search(listing, |uid| self.pods.contains_key(uid), rt::wall()) {
+            let interfaces = self.interfaces.clone();
+            self.spawn("orphan removal", async move {
+                let result = actions::remove(&interfaces, &uid, None).await;
+                LoopEvent::OrphanRemoved(uid, result)
+            });
+        }
+    }
+
+    /// Creates or updates the Node object.
+    fn register(&mut self, now: u64) {
+        let facts = node_object::NodeFacts {
+            name: &self.interfaces.node,
+            machine: &self.machine,
+            runtime: &self.runtime,
+            images: self.health.images.as_deref(),
+            not_ready: self.not_ready_message(),
+            pressures: &self.health.pressures,
+            network: &NetworkPart::ALL.map(|part| (part, self.network.problem(part))),
+        };
+        let sent = serde_json::value::to_raw_value(&node_object::build(&facts, self.node(), now))
+            .is_ok_and(|object| self.outbox.try_send(FromNode::Register { object }).is_ok());
+        self.register_at = Some(now + if sent { NODE_STATUS_EVERY } else { REGISTER_AGAIN });
+    }
+
+    fn not_ready_message(&self) -> Option<&str> {
+        let lacks_cidr = self.runtime.pod_network && self.pod_cidr().is_none();
+        self.health.runtime_down.as_deref().or(lacks_cidr.then_some("the node has no podCIDR yet"))
+    }
+
+    fn record_pod_event(&mut self, uid: &str, event: &Event) {
+        let Some(Ok(pod)) = self.pods.get(uid).filter(|_| self.connected).map(|state| &state.pod) else { return };
+        let object = self.recorder.pod_event(&self.interfaces.node, pod, event, rt::wall());
+        self.send_event(object);
+    }
+
+    /// Records an Event on the Node if a part that has a condition has a problem.
+    fn record_network_event(&mut self, part: NetworkPart) {
+        if let Some(problem) = self.network.problem(part).filter(|_| part.condition().is_some()) {
+            let event = Event::warning(part.reason(), "", problem.message.clone());
+            let object = self.recorder.node_event(&self.interfaces.node, &event, rt::wall());
+            self.send_event(object);
+        }
+    }
+
+    fn send_event(&self, object: Option<Value>) {
+        if let Some(Ok(object)) = object.as_ref().map(serde_json::value::to_raw_value) {
+            // Events are best effort: a full outbox drops them.
             let _ = self.outbox.try_send(FromNode::Event { object });
         }
     }
 
-    /// Takes away what runs here and is not wanted here.
-    fn sweep(&mut self) {
-        if !self.complete || self.sweeping || injected(Bug::NeverSweeps) {
-            return;
-        }
-        self.sweeping = true;
-        let known: std::collections::BTreeSet<String> = self.entries.keys().cloned().collect();
-        let (tools, happened) = (self.tools.clone(), self.happened.clone());
-        rt::spawn("sweep", async move {
-            let running = tools.runtime.list(None).await.unwrap_or_default();
-            let mut uids: std::collections::BTreeSet<String> = running.into_iter().map(|view| view.uid).collect();
-            uids.extend(tools.volumes.uids());
-            for uid in uids.difference(&known) {
-                match actions::remove(&tools, uid, None).await {
-                    Ok(()) => tracing::info!(uid, "what is not wanted here was taken away"),
-                    Err(why) => tracing::warn!(uid, why, "what is not wanted here could not be taken away"),
-                }
-            }
-            let _ = happened.send(LoopEvent::Swept);
-        });
+    /// The uids of the matching pods.
+    fn select_pods(&self, matches: impl Fn(&PodState) -> bool) -> Vec<String> {
+        self.pods.iter().filter(|(_, state)| matches(state)).map(|(uid, _)| uid.clone()).collect()
     }
 
-    /// Measures what pods take of the disk, if they have a limit on it.
-    fn measure(&mut self, now: u64) {
-        let here = self.entries.values().filter(|entry| !entry.gone && !entry.removed && entry.seen.evicted.is_none());
-        let pods = here.filter_map(|entry| entry.pod.as_ref().ok()).filter(|pod| storage::limited(pod));
-        let pods: Vec<Arc<Pod>> = pods.cloned().collect();
-        // None follows before this one has ended.
-        self.measure_at = if pods.is_empty() { now + MEASURE_EVERY } else { u64::MAX };
-        if pods.is_empty() {
-            return;
-        }
-        let (tools, happened) = (self.tools.clone(), self.happened.clone());
-        rt::spawn("disk usage of pods", async move {
-            let mut all = Vec::new();
-            for pod in pods {
-                all.push((pod.metadata.uid.clone(), actions::used(&tools, &pod).await));
-            }
-            let _ = happened.send(LoopEvent::Measured(all));
-        });
-    }
-
-    /// Evicts the pod if it takes more of the disk than it may.
-    async fn measured(&mut self, uid: &str, used: &Used) {
-        let Some(entry) = self.entries.get_mut(uid) else { return };
-        let Some(why) = entry.pod.as_ref().ok().and_then(|pod| storage::excess(pod, used)) else { return };
-        entry.seen.evicted = Some(why.clone());
-        self.say_event(uid, &Event::warning("Evicted", "", why));
-        self.look(uid).await;
-    }
-
-    async fn timers(&mut self) {
-        let now = rt::wall();
-        if self.measure_at <= now {
-            self.measure(now);
-        }
-        if self.linked && self.register_at.is_some_and(|at| at <= now) {
-            self.register(now).await;
-        }
-        if self.complete {
-            let parts = self.upkeep.iter_mut();
-            let due: Vec<Part> = parts.filter_map(|(part, one)| one.begin(now).then_some(*part)).collect();
-            due.into_iter().for_each(|part| self.write(part));
-        }
-        let due: Vec<String> =
-            self.entries.iter().filter(|(_, entry)| entry.wake <= now).map(|(uid, _)| uid.clone()).collect();
-        for uid in due {
-            self.look(&uid).await;
+    fn sources(&self, state: &PodState) -> Sources {
+        Sources {
+            tokens: state.tokens.texts(),
+            node_name: self.interfaces.node.clone(),
+            host_ip: self.machine.ip.clone(),
+            pod_ips: state.observed.sandbox.as_ref().map(|sandbox| sandbox.ips.clone()).unwrap_or_default(),
+            cpu_milli: self.machine.cores * 1_000,
+            memory_bytes: self.machine.memory_bytes,
+            ..self.cache.sources(&state.namespace)
         }
     }
 
-    /// Writes one part as it is to be now.
-    fn write(&self, part: Part) {
-        let all = |resource| -> Vec<Value> { self.held.list(resource).cloned().collect() };
-        let range = self.range();
-        let ground = self.ground.clone();
-        let (services, slices) = match part {
-            Part::Routes => Default::default(),
-            Part::Services | Part::Names => (all("services"), all("endpointslices.discovery.k8s.io")),
-        };
-        let others: Vec<Route> = self.held.list("routes").filter_map(Route::read).collect();
-        if part == Part::Services {
-            let here = others.iter().filter(|route| route.address.to_string() == self.machine.ip);
-            let ranges: Vec<Range> = range.into_iter().chain(here.map(|route| route.range)).collect();
-            self.ground.services.set_pod_ranges(&ranges);
-        }
-        let settings = self.held.get(&dns_settings()).cloned();
-        let domain = self.cluster.domain.clone();
-        let (happened, network) = (self.happened.clone(), self.tools.network.clone());
-        rt::spawn(part.text(), async move {
-            let result = match part {
-                Part::Services => ground.services.apply(&services, &slices).await.map(|()| None),
-                Part::Routes => match restore(&ground, network.as_deref()).await {
-                    Ok(()) => ground.routes.apply(&Reach { own: range, others }).await,
-                    Err(why) => Err(why),
-                },
-                Part::Names => ground.names.apply(&Known { domain, range, services, slices, settings }).await,
-            };
-            let _ = happened.send(LoopEvent::Kept(part, result));
-        });
+    /// The DNS server for pods; `None` if they share the host network.
+    fn dns_server(&self) -> Option<String> {
+        let service = self.cache.get(&ObjectKey::new("services", "kube-system", "kube-dns"));
+        resolver::server(service, self.pod_range()).filter(|_| self.runtime.pod_network)
     }
 
-    fn kept(&mut self, part: Part, result: Result<Option<String>, String>) {
-        let Some(upkeep) = self.upkeep.get_mut(&part) else { return };
-        let (now, news) = (rt::wall(), upkeep.end(result, rt::wall()));
-        part.again().into_iter().for_each(|wait| upkeep.plan(now + wait));
-        if !news {
-            return;
-        }
-        match &upkeep.trouble {
-            Some(Trouble { failed: true, why }) => {
-                tracing::warn!(part = part.text(), why, "not written; it is tried again")
-            }
-            Some(Trouble { why, .. }) => {
-                tracing::warn!(part = part.text(), why, "written, but something is in the way")
-            }
-            None => tracing::info!(part = part.text(), "written, and nothing is in the way any more"),
-        }
-        if part.condition().is_none() || !self.linked {
-            return;
-        }
-        self.register_at = Some(0);
-        self.record_trouble(part);
+    fn node(&self) -> Option<&Value> {
+        self.cache.get(&ObjectKey::new("nodes", "", &self.interfaces.node))
     }
 
-    /// Records an event on the Node if something is wrong with a part that has a condition.
-    fn record_trouble(&mut self, part: Part) {
-        let trouble = self.upkeep.get(&part).and_then(|upkeep| upkeep.trouble.clone());
-        if let Some(Trouble { why, .. }) = trouble.filter(|_| part.condition().is_some()) {
-            let event = Event::warning(part.reason(), "", why);
-            let told = self.told.of_node(&self.tools.node, &event, rt::wall());
-            self.send_event(told);
-        }
+    fn pod_cidr(&self) -> Option<&str> {
+        self.node()?["spec"]["podCIDR"].as_str().filter(|cidr| !cidr.is_empty())
     }
 
-    async fn register(&mut self, now: u64) {
-        let images = self.tools.runtime.images().await.ok();
-        let live = self.held.get(&Name::new("nodes", "", &self.tools.node));
-        let about = self.tools.runtime.about();
-        let range = live.and_then(|node| node["spec"]["podCIDR"].as_str()).unwrap_or_default();
-        let waits = (about.pod_network && range.is_empty()).then_some("the node has no podCIDR yet");
-        let troubles: Vec<_> = self.upkeep.iter().map(|(part, one)| (*part, one.trouble.as_ref())).collect();
-        let node = node_object::node(&self.tools.node, &self.machine, &about, images, waits, &troubles, live, now);
-        let said = serde_json::value::to_raw_value(&node)
-            .is_ok_and(|object| self.outbox.try_send(FromNode::Register { object }).is_ok());
-        self.register_at = Some(now + if said { NODE_STATUS_EVERY } else { REGISTER_AGAIN });
+    fn pod_range(&self) -> Option<Range> {
+        Range::parse(self.pod_cidr()?).ok()
     }
-}
-
-/// Rules that somebody else took away from the machine stand again.
-async fn restore(ground: &Ground, network: Option<&dyn PodNetwork>) -> Result<(), String> {
-    ground.services.restore().await?;
-    match network {
-        Some(network) => network.restore().await,
-        None => Ok(()),
-    }
-}
-
-/// Where stub domains and upstream name servers are set.
-fn dns_settings() -> Name {
-    Name::new("configmaps", "kube-system", "kube-dns")
 }

@@ -1,5 +1,6 @@
-//! The service account tokens of one pod's volumes: which it needs, which were asked for and are held, and when they are renewed. Pure:
-//! answers and the time in, what to ask out. They are kept in memory and in the pod's volumes only.
+//! Tracks the service account tokens of one pod's volumes, and decides when to request them (kubelet: token manager).
+//! Pure.
+//! Tokens are stored only in memory and in the pod's volumes.
 use crate::limits::{REPORT_AGAIN_AFTER, TOKEN_AGE_MAX, TOKEN_ASK_AGAIN};
 use crate::pod::env::TokenKey;
 use crate::pod::spec::Pod;
@@ -8,73 +9,74 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct Tokens {
-    held: BTreeMap<TokenKey, Held>,
-    /// Under way or refused: the question's number, and when it may be asked again.
-    asked: BTreeMap<TokenKey, (u64, u64)>,
+    issued: BTreeMap<TokenKey, IssuedToken>,
+    /// Pending or refused requests: the request's id, and the time of the next retry.
+    requested: BTreeMap<TokenKey, (u64, u64)>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct IssuedToken {
     token: String,
-    /// Another is asked for from then on.
-    renew: u64,
+    /// The time from which a new token is requested.
+    renew_at: u64,
 }
 
 impl Tokens {
-    /// What is to be asked for at `now`: what is not held, and what is to be renewed.
+    /// The tokens to request at `now`: missing ones, and those that are due for renewal.
     #[must_use]
     pub(crate) fn due(&self, pod: &Pod, now: u64) -> Vec<TokenKey> {
-        let free = |key: &TokenKey| self.asked.get(key).is_none_or(|(_, again)| *again <= now);
-        let old = |key: &TokenKey| self.held.get(key).is_none_or(|held| held.renew <= now);
+        let free = |key: &TokenKey| self.requested.get(key).is_none_or(|(_, retry_at)| *retry_at <= now);
+        let old = |key: &TokenKey| self.issued.get(key).is_none_or(|issued| issued.renew_at <= now);
         tokens(pod).into_iter().filter(|key| old(key) && free(key)).collect()
     }
 
-    /// Whether all that the pod needs is held.
+    /// Whether the pod has all its tokens.
     #[must_use]
     pub(crate) fn complete(&self, pod: &Pod) -> bool {
-        tokens(pod).iter().all(|key| self.held.contains_key(key))
+        tokens(pod).iter().all(|key| self.issued.contains_key(key))
     }
 
-    /// When the next is due.
+    /// The time at which the next request is due.
     #[must_use]
-    pub(crate) fn wake(&self, pod: &Pod) -> Option<u64> {
+    pub(crate) fn next_due(&self, pod: &Pod) -> Option<u64> {
         let at = |key: &TokenKey| {
-            let renew = self.held.get(key).map_or(0, |held| held.renew);
-            self.asked.get(key).map_or(renew, |(_, again)| renew.max(*again))
+            let renew_at = self.issued.get(key).map_or(0, |issued| issued.renew_at);
+            self.requested.get(key).map_or(renew_at, |(_, retry_at)| renew_at.max(*retry_at))
         };
         tokens(pod).iter().map(at).min()
     }
 
-    pub(crate) fn asked(&mut self, key: TokenKey, id: u64, now: u64) {
-        self.asked.insert(key, (id, now + REPORT_AGAIN_AFTER));
+    pub(crate) fn record_request(&mut self, key: TokenKey, id: u64, now: u64) {
+        self.requested.insert(key, (id, now + REPORT_AGAIN_AFTER));
     }
 
-    /// Another session: what was asked in the last one is not answered in this one.
-    pub(crate) fn forget_asked(&mut self) {
-        self.asked.clear();
+    /// Forgets pending requests, because a new session does not answer them.
+    pub(crate) fn forget_requests(&mut self) {
+        self.requested.clear();
     }
 
-    /// Takes an answer: a token and its end, or why there is none. Gives whether the question was one of these.
-    pub(crate) fn answered(&mut self, id: u64, answer: Result<(String, u64), &str>, now: u64) -> bool {
-        let Some(key) = self.asked.iter().find(|(_, (asked, _))| *asked == id).map(|(key, _)| key.clone()) else {
+    /// Handles a response: a token and its expiry, or an error. Returns whether this pod made the request.
+    pub(crate) fn handle_response(&mut self, id: u64, answer: Result<(String, u64), &str>, now: u64) -> bool {
+        let Some(key) = self.requested.iter().find(|(_, (requested, _))| *requested == id).map(|(key, _)| key.clone())
+        else {
             return false;
         };
         match answer {
             Ok((token, expires)) => {
-                // As the kubelet does: at four fifths of its life, and after a day at the latest.
+                // Like the kubelet, renew after 80 % of the lifetime, and after a day at the latest.
                 let life = expires.saturating_sub(now) / 5 * 4;
-                self.held.insert(key.clone(), Held { token, renew: now + life.min(TOKEN_AGE_MAX) });
-                self.asked.remove(&key);
+                self.issued.insert(key.clone(), IssuedToken { token, renew_at: now + life.min(TOKEN_AGE_MAX) });
+                self.requested.remove(&key);
             }
-            Err(_) => _ = self.asked.insert(key, (id, now + TOKEN_ASK_AGAIN)),
+            Err(_) => _ = self.requested.insert(key, (id, now + TOKEN_ASK_AGAIN)),
         }
         true
     }
 
-    /// What the volumes are made of.
+    /// The tokens, for the pod's volumes.
     #[must_use]
     pub(crate) fn texts(&self) -> BTreeMap<TokenKey, String> {
-        self.held.iter().map(|(key, held)| (key.clone(), held.token.clone())).collect()
+        self.issued.iter().map(|(key, issued)| (key.clone(), issued.token.clone())).collect()
     }
 }
 
@@ -94,18 +96,21 @@ mod tests {
         let mut tokens = Tokens::default();
         let due = tokens.due(&pod, 5);
         assert_eq!(due, [TokenKey { audience: String::new(), seconds: 600 }]);
-        tokens.asked(due[0].clone(), 1, 5);
+        tokens.record_request(due[0].clone(), 1, 5);
         assert!(tokens.due(&pod, 6).is_empty() && !tokens.complete(&pod));
-        assert!(!tokens.answered(2, Ok((String::new(), 0)), 6), "the answer to another's question");
-        assert!(tokens.answered(1, Err("no"), 6));
-        assert!(tokens.due(&pod, 7).is_empty(), "who was refused waits");
-        tokens.forget_asked();
-        tokens.asked(tokens.due(&pod, 7)[0].clone(), 3, 7);
-        assert!(tokens.answered(3, Ok(("t".into(), 600_007)), 7) && tokens.complete(&pod));
+        assert!(!tokens.handle_response(2, Ok((String::new(), 0)), 6), "the response to another pod's request");
+        assert!(tokens.handle_response(1, Err("no"), 6));
+        assert!(tokens.due(&pod, 7).is_empty(), "a refused request waits before its retry");
+        tokens.forget_requests();
+        tokens.record_request(tokens.due(&pod, 7)[0].clone(), 3, 7);
+        assert!(tokens.handle_response(3, Ok(("t".into(), 600_007)), 7) && tokens.complete(&pod));
         assert_eq!(
-            (tokens.wake(&pod), tokens.due(&pod, 480_000).len(), tokens.due(&pod, 480_007).len()),
+            (tokens.next_due(&pod), tokens.due(&pod, 480_000).len(), tokens.due(&pod, 480_007).len()),
             (Some(480_007), 0, 1)
         );
-        assert!(tokens.complete(&pod) && tokens.texts()[&due[0]] == "t", "the old one is good while the new one comes");
+        assert!(
+            tokens.complete(&pod) && tokens.texts()[&due[0]] == "t",
+            "the old token stays until the new one arrives"
+        );
     }
 }

@@ -2,7 +2,6 @@
 //! which nodes is the members' business.
 use super::Doing;
 use super::address::Range;
-use serde_json::Value;
 use std::net::Ipv4Addr;
 
 /// Another node: the addresses of its pods, and the one at which its machine is reached.
@@ -11,16 +10,6 @@ pub struct Route {
     pub node: String,
     pub range: Range,
     pub address: Ipv4Addr,
-}
-
-impl Route {
-    /// Reads what a member tells: `{"metadata": {"name": …}, "range": "10.244.1.0/24", "address": "192.0.2.7"}`. `None`: it is no route.
-    #[must_use]
-    pub fn read(told: &Value) -> Option<Self> {
-        let node = told["metadata"]["name"].as_str()?.to_owned();
-        let range = Range::parse(told["range"].as_str()?).ok()?;
-        Some(Self { node, range, address: told["address"].as_str()?.parse().ok()? })
-    }
 }
 
 /// What this machine needs for the packets of its pods and of its own programs.

@@ -1,40 +1,41 @@
-//! Admits pods to this node: resources, node affinity, host ports, `NoExecute` taints (kubelet: `lifecycle/predicate.go`). Pure.
-//! Pods bound by `spec.nodeName` or by another scheduler were checked by nobody before.
+//! Admits pods to this node: resources, node affinity, host ports, `NoExecute` taints (kubelet:
+//! `lifecycle/predicate.go`). Pure.
+//! Rutter's scheduler has not checked pods that were bound by `spec.nodeName` or by another scheduler.
 use api::object::facet;
 use api::scheduling::{self, HostPort, host_ports};
 use serde_json::Value;
 
-/// Why a pod may not run on this node, as its status says it.
+/// The reason and message in the status of a rejected pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
     pub reason: String,
     pub message: String,
 }
 
-/// What a pod takes of its node.
+/// The resources and host ports that a pod requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
+pub struct Requests {
     /// By resource name, in thousandths.
     amounts: Vec<(Box<str>, i64)>,
     ports: Vec<HostPort>,
 }
 
-impl Usage {
+impl Requests {
     #[must_use]
     pub fn of(pod: &Value) -> Self {
         Self { amounts: api::kinds::facet("pods", pod).amounts, ports: host_ports(pod) }
     }
 }
 
-/// Whether `pod` may run on `node` beside pods that take `others`.
+/// Checks that `pod` may run on `node`. `others` are the requests of the admitted pods.
 ///
 /// # Errors
-/// The first reason why not.
-pub fn check(pod: &Value, node: &Value, others: &[&Usage]) -> Result<(), Rejection> {
-    let usage = Usage::of(pod);
-    resources(&usage, node, others).map_err(|(resource, why)| Rejection {
+/// The first check that failed.
+pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Rejection> {
+    let usage = Requests::of(pod);
+    check_resources(&usage, node, others).map_err(|(resource, error)| Rejection {
         reason: format!("OutOf{resource}"),
-        message: format!("Pod was rejected: {why}"),
+        message: format!("Pod was rejected: {error}"),
     })?;
     let labels = facet::labels(&node["metadata"]["labels"]);
     let name = node["metadata"]["name"].as_str().unwrap_or_default();
@@ -53,42 +54,42 @@ pub fn check(pod: &Value, node: &Value, others: &[&Usage]) -> Result<(), Rejecti
     Ok(())
 }
 
-/// Whether a pod that runs on `node` may take `usage` from now on.
+/// Checks that a running pod can be resized to `usage`.
 ///
 /// # Errors
-/// Reason and message of the condition `PodResizePending`.
-pub fn resize(usage: &Usage, node: &Value, others: &[&Usage]) -> Result<(), (&'static str, String)> {
-    resources(usage, node, others).map_err(|(_, why)| {
-        let ever = resources(usage, node, &[]).is_ok();
-        (if ever { "Deferred" } else { "Infeasible" }, why)
+/// The reason and message of the condition `PodResizePending`.
+pub fn resize(usage: &Requests, node: &Value, others: &[&Requests]) -> Result<(), (&'static str, String)> {
+    check_resources(usage, node, others).map_err(|(_, error)| {
+        let ever = check_resources(usage, node, &[]).is_ok();
+        (if ever { "Deferred" } else { "Infeasible" }, error)
     })
 }
 
-/// The first resource that lacks, and how much of it.
-fn resources(usage: &Usage, node: &Value, others: &[&Usage]) -> Result<(), (Box<str>, String)> {
-    // What the node does not list is given by somebody else, if at all.
-    let room = api::kinds::facet("nodes", node).amounts;
-    for (resource, capacity) in &room {
-        let of = |usage: &Usage| {
+/// Fails with the first insufficient resource and a message.
+fn check_resources(usage: &Requests, node: &Value, others: &[&Requests]) -> Result<(), (Box<str>, String)> {
+    // Resources that the Node does not list are not checked.
+    let allocatable = api::kinds::facet("nodes", node).amounts;
+    for (resource, capacity) in &allocatable {
+        let of = |usage: &Requests| {
             let mut amounts = usage.amounts.iter();
             amounts.find(|(name, _)| name == resource).map_or(0, |(_, amount)| i128::from(*amount))
         };
-        let (asked, used) = (of(usage), others.iter().map(|other| of(other)).sum::<i128>());
-        if asked > 0 && used + asked > i128::from(*capacity) {
+        let (requested, used) = (of(usage), others.iter().map(|other| of(other)).sum::<i128>());
+        if requested > 0 && used + requested > i128::from(*capacity) {
             // The CPU is shown in thousandths, everything else in whole units.
             let shown = |amount: i128| if &**resource == "cpu" { amount } else { amount.div_euclid(1_000) };
-            let (asked, used, capacity) = (shown(asked), shown(used), shown(i128::from(*capacity)));
-            let why = format!(
-                "Node didn't have enough resource: {resource}, requested: {asked}, used: {used}, capacity: {capacity}"
+            let (requested, used, capacity) = (shown(requested), shown(used), shown(i128::from(*capacity)));
+            let error = format!(
+                "Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, capacity: {capacity}"
             );
-            return Err((resource.clone(), why));
+            return Err((resource.clone(), error));
         }
     }
     Ok(())
 }
 
-fn predicate(name: &str, why: &str) -> Rejection {
-    Rejection { reason: name.into(), message: format!("Pod was rejected: Predicate {name} failed: {why}") }
+fn predicate(name: &str, error: &str) -> Rejection {
+    Rejection { reason: name.into(), message: format!("Pod was rejected: Predicate {name} failed: {error}") }
 }
 
 #[cfg(test)]
@@ -97,7 +98,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_pod_needs_room_ports_labels_and_tolerations() {
+    fn a_pod_needs_resources_ports_labels_and_tolerations() {
         let node = json!({"metadata": {"name": "n1", "labels": {"zone": "a"}},
             "spec": {"taints": [{"key": "soft", "effect": "NoSchedule"}]},
             "status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "3"}}});
@@ -105,17 +106,22 @@ mod tests {
             json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu, "example.com/gpu": "1"}},
                 "ports": [{"containerPort": 80, "hostPort": port}]}]}})
         };
-        let first = Usage::of(&pod("1500m", 8080));
-        let reason = |pod: &Value, node: &Value, others: &[&Usage]| check(pod, node, others).map_err(|why| why.reason);
+        let first = Requests::of(&pod("1500m", 8080));
+        let reason =
+            |pod: &Value, node: &Value, others: &[&Requests]| check(pod, node, others).map_err(|error| error.reason);
         assert_eq!(check(&pod("500m", 8081), &node, &[&first]), Ok(()));
         let full = check(&pod("501m", 8081), &node, &[&first]).expect_err("too much");
         let message =
             "Pod was rejected: Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000";
         assert_eq!((full.reason.as_str(), full.message.as_str()), ("OutOfcpu", message));
         assert_eq!(reason(&pod("1m", 8080), &node, &[&first]), Err("NodePorts".into()));
-        let asked = |cpu: &str| resize(&Usage::of(&pod(cpu, 8081)), &node, &[&first]).map_err(|(reason, _)| reason);
-        assert_eq!([asked("500m"), asked("501m"), asked("3")], [Ok(()), Err("Deferred"), Err("Infeasible")]);
-        let small = Usage::of(&pod("1m", 1));
+        let requested =
+            |cpu: &str| resize(&Requests::of(&pod(cpu, 8081)), &node, &[&first]).map_err(|(reason, _)| reason);
+        assert_eq!(
+            [requested("500m"), requested("501m"), requested("3")],
+            [Ok(()), Err("Deferred"), Err("Infeasible")]
+        );
+        let small = Requests::of(&pod("1m", 1));
         assert_eq!(reason(&pod("1m", 2), &node, &[&small, &small, &small]), Err("OutOfpods".into()));
         let mut elsewhere = pod("1m", 1);
         elsewhere["spec"]["nodeSelector"] = json!({"zone": "b"});

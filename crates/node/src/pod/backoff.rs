@@ -1,20 +1,21 @@
-//! When to try again: the back-off of containers, pulls and makings. Pure arithmetic.
-use super::observed::{ContainerRun, Exit, Failure, Sandbox};
+//! Restart policies, and the exponential back-off of containers, pulls and other actions. Pure.
+use super::observed::{ContainerRun, Exit, Failure, ObservedSandbox};
 use super::spec::{Container, Pod, RestartPolicy};
 use crate::limits::{
-    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PULL_WAIT_FIRST, PULL_WAIT_MAX, RESTART_FORGIVEN_AFTER, RESTART_WAIT_FIRST,
+    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PULL_WAIT_FIRST, PULL_WAIT_MAX, RESTART_BACKOFF_RESET, RESTART_WAIT_FIRST,
     RESTART_WAIT_MAX,
 };
 
-/// Whether an ended container is to run again: by its own rules, its own policy, or the pod's. Init containers run until they have
-/// succeeded, ephemeral ones once.
+/// Whether an exited container restarts: by its own rules, its own policy, or the pod's. Init containers run until they
+/// succeed.
+/// Ephemeral containers run once.
 #[must_use]
-pub fn again(pod: &Pod, container: &Container, exit: &Exit) -> bool {
+pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
     let of = |list: &[Container]| list.iter().any(|one| one.name == container.name);
     if of(&pod.spec.ephemeral_containers) {
         return false;
     }
-    if container.restart_policy_rules.iter().any(|rule| rule.exit_codes.hold(exit.code)) {
+    if container.restart_policy_rules.iter().any(|rule| rule.exit_codes.matches(exit.code)) {
         return true;
     }
     let inherited = match pod.spec.restart_policy {
@@ -28,40 +29,40 @@ pub fn again(pod: &Pod, container: &Container, exit: &Exit) -> bool {
     }
 }
 
-/// When the next attempt may start. The first restart is at once, then 10 s, doubling to 300 s.
+/// The time of the next restart. The first is immediate; then the delay is 10 s and doubles up to 300 s.
 #[must_use]
-pub fn due(attempt: &ContainerRun, exit: &Exit) -> u64 {
-    if forgiven(exit) || attempt.level == 0 {
+pub fn restart_due(attempt: &ContainerRun, exit: &Exit) -> u64 {
+    if resets_backoff(exit) || attempt.level == 0 {
         return exit.finished;
     }
     exit.finished + doubling(RESTART_WAIT_FIRST, RESTART_WAIT_MAX, attempt.level - 1)
 }
 
-/// The level of the attempt after this one.
+/// The back-off level of the next run.
 #[must_use]
 pub fn level_after(attempt: &ContainerRun, exit: &Exit) -> u32 {
-    if forgiven(exit) { 1 } else { attempt.level.saturating_add(1) }
+    if resets_backoff(exit) { 1 } else { attempt.level.saturating_add(1) }
 }
 
-fn forgiven(exit: &Exit) -> bool {
-    exit.finished.saturating_sub(exit.started) >= RESTART_FORGIVEN_AFTER
+fn resets_backoff(exit: &Exit) -> bool {
+    exit.finished.saturating_sub(exit.started) >= RESTART_BACKOFF_RESET
 }
 
-/// When a failed pull may be tried again.
+/// The time at which a failed pull is retried.
 #[must_use]
 pub fn pull_due(failure: &Failure) -> u64 {
     failure.at + doubling(PULL_WAIT_FIRST, PULL_WAIT_MAX, failure.count.saturating_sub(1))
 }
 
-/// When a failed making may be tried again.
+/// The time at which any other failed action is retried.
 #[must_use]
-pub fn make_due(failure: &Failure) -> u64 {
+pub fn retry_due(failure: &Failure) -> u64 {
     failure.at + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, failure.count.saturating_sub(1))
 }
 
-/// When a lost sandbox may be replaced: the more sandboxes the pod has had, the longer each must have lived.
+/// The time at which a dead sandbox may be replaced. The delay counts from its creation and doubles with each sandbox.
 #[must_use]
-pub fn sandbox_due(lost: &Sandbox, now: u64) -> u64 {
+pub fn sandbox_due(lost: &ObservedSandbox, now: u64) -> u64 {
     // The clock may have been set back since.
     lost.created.min(now) + if lost.created > now { 0 } else { doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, lost.attempt) }
 }
@@ -75,7 +76,7 @@ pub fn doubling(first: u64, most: u64, times: u32) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pod::observed::State;
+    use crate::pod::observed::ContainerState;
     use serde_json::json;
 
     #[test]
@@ -97,11 +98,11 @@ mod tests {
             limits: None,
             resources: serde_json::Value::Null,
             user: serde_json::Value::Null,
-            state: State::Exited(exit(1)),
+            state: ContainerState::Exited(exit(1)),
         };
-        let waits: Vec<_> = (0..9).map(|level| due(&attempt(level), &exit(1)) - 1).collect();
+        let waits: Vec<_> = (0..9).map(|level| restart_due(&attempt(level), &exit(1)) - 1).collect();
         assert_eq!(waits, [0, 10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000, 300_000]);
-        assert_eq!(due(&attempt(8), &exit(600_000)), 600_000);
+        assert_eq!(restart_due(&attempt(8), &exit(600_000)), 600_000);
         assert_eq!((level_after(&attempt(8), &exit(600_000)), level_after(&attempt(8), &exit(5))), (1, 9));
     }
 
@@ -127,7 +128,7 @@ mod tests {
         ] {
             let container = pod.container(name).expect("there");
             let restarted: Vec<i32> =
-                [0, 1, 42].into_iter().filter(|code| again(&pod, container, &exit(*code))).collect();
+                [0, 1, 42].into_iter().filter(|code| should_restart(&pod, container, &exit(*code))).collect();
             assert_eq!(restarted, codes, "{name}");
         }
     }

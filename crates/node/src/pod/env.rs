@@ -1,11 +1,11 @@
 //! The environment of a container: `env`, `envFrom`, references, `$(VAR)`, and the variables that name services. Pure.
 use super::resources::{memory_bytes, millicores, thousandths};
-use super::spec::{Amount, Container, EnvVar, Pod, ResourceFieldRef, ValueFrom};
+use super::spec::{Container, Pod, Quantity, ResourceFieldRef, ValueFrom};
 use base64::Engine as _;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// What a reference may name: objects of the pod's namespace, and facts of the machine.
+/// The data that variables and volumes can refer to: objects of the pod's namespace, and facts about the node.
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
     pub config_maps: BTreeMap<String, Value>,
@@ -19,40 +19,40 @@ pub struct Sources {
     pub node_name: String,
     pub host_ip: String,
     pub pod_ips: Vec<String>,
-    /// The machine's allocatable amounts, where a container names no limit: thousandths of a core, and bytes.
+    /// The node's CPU in millicores and its memory: the defaults for a container without limits.
     pub cpu_milli: u64,
     pub memory_bytes: u64,
 }
 
-/// Which token a volume asks for.
+/// Identifies a service account token that a volume requests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TokenKey {
-    /// Empty: the API's own.
+    /// Empty: the API server's audience.
     pub audience: String,
     pub seconds: u64,
 }
 
-/// The container's variables in order, later ones over earlier ones of the same name.
+/// The container's variables in order. A later variable replaces an earlier one of the same name.
 ///
 /// # Errors
-/// In words, if something is missing that is not optional: the container waits with `CreateContainerConfigError`.
-pub fn make(pod: &Pod, container: &Container, sources: &Sources) -> Result<Vec<(String, String)>, String> {
+/// If a required source is missing. The container then waits with `CreateContainerConfigError`.
+pub fn resolve(pod: &Pod, container: &Container, sources: &Sources) -> Result<Vec<(String, String)>, String> {
     let mut known: BTreeMap<String, String> = BTreeMap::new();
     if pod.spec.enable_service_links.unwrap_or(true) {
-        sources.services.iter().for_each(|service| service_variables(service, &mut known));
+        sources.services.iter().for_each(|service| add_service_variables(service, &mut known));
     } else {
         sources
             .services
             .iter()
             .filter(|service| service["metadata"]["name"] == "kubernetes")
-            .for_each(|service| service_variables(service, &mut known));
+            .for_each(|service| add_service_variables(service, &mut known));
     }
     let links = known.clone();
-    let mut made: Vec<(String, String)> = Vec::new();
-    let mut put = |made: &mut Vec<(String, String)>, name: String, value: String| {
+    let mut variables: Vec<(String, String)> = Vec::new();
+    let mut put = |variables: &mut Vec<(String, String)>, name: String, value: String| {
         known.insert(name.clone(), value.clone());
-        made.retain(|(other, _)| *other != name);
-        made.push((name, value));
+        variables.retain(|(other, _)| *other != name);
+        variables.push((name, value));
         known.clone()
     };
     for from in &container.env_from {
@@ -68,27 +68,27 @@ pub fn make(pod: &Pod, container: &Container, sources: &Sources) -> Result<Vec<(
             return Err(format!("{kind} \"{}\" not found", reference.name));
         };
         for (key, value) in texts(object) {
-            put(&mut made, format!("{}{key}", from.prefix), value);
+            put(&mut variables, format!("{}{key}", from.prefix), value);
         }
     }
-    let mut all = made.iter().cloned().chain(links.clone()).collect::<BTreeMap<_, _>>();
+    let mut all = variables.iter().cloned().chain(links.clone()).collect::<BTreeMap<_, _>>();
     for variable in &container.env {
         let value = match &variable.value_from {
             None => expand(&variable.value, &all),
-            Some(from) => match refer(pod, container, from, sources)? {
+            Some(from) => match resolve_value_from(pod, container, from, sources)? {
                 Some(value) => value,
                 None => continue,
             },
         };
-        all = put(&mut made, variable.name.clone(), value);
+        all = put(&mut variables, variable.name.clone(), value);
     }
-    let named: std::collections::BTreeSet<_> = made.iter().map(|(name, _)| name.clone()).collect();
+    let named: std::collections::BTreeSet<_> = variables.iter().map(|(name, _)| name.clone()).collect();
     let mut result: Vec<_> = links.into_iter().filter(|(name, _)| !named.contains(name)).collect();
-    result.extend(made);
+    result.extend(variables);
     Ok(result)
 }
 
-/// `$(NAME)` becomes the value if there is one and stays as it is if not; `$$` is one dollar.
+/// Replaces `$(NAME)` by its value and `$$` by `$`. Unknown variables stay unchanged.
 #[must_use]
 pub fn expand(text: &str, known: &BTreeMap<String, String>) -> String {
     let mut out = String::with_capacity(text.len());
@@ -115,7 +115,12 @@ pub fn expand(text: &str, known: &BTreeMap<String, String>) -> String {
     out
 }
 
-fn refer(pod: &Pod, container: &Container, from: &ValueFrom, sources: &Sources) -> Result<Option<String>, String> {
+fn resolve_value_from(
+    pod: &Pod,
+    container: &Container,
+    from: &ValueFrom,
+    sources: &Sources,
+) -> Result<Option<String>, String> {
     if let Some(field) = &from.field_ref {
         return self::field(pod, &field.field_path, sources).map(Some);
     }
@@ -176,7 +181,7 @@ pub fn field(pod: &Pod, path: &str, sources: &Sources) -> Result<String, String>
 /// The value of `resourceFieldRef`, in units of its divisor, rounded up.
 ///
 /// # Errors
-/// If it names no container or no resource that has an amount.
+/// If the container does not exist or the divisor is invalid.
 pub fn resource(
     pod: &Pod,
     container: &Container,
@@ -205,16 +210,16 @@ pub fn resource(
         }
     };
     let divisor = match &reference.divisor {
-        Some(Amount::Text(text)) if text == "0" => 1_000,
-        Some(divisor) => {
-            thousandths(divisor).filter(|divisor| *divisor > 0).ok_or("resourceFieldRef: the divisor is no quantity")?
-        }
+        Some(Quantity::Text(text)) if text == "0" => 1_000,
+        Some(divisor) => thousandths(divisor)
+            .filter(|divisor| *divisor > 0)
+            .ok_or("resourceFieldRef: the divisor is not a positive quantity")?,
         None => 1_000,
     };
     Ok((amount / divisor + i128::from(amount % divisor != 0)).to_string())
 }
 
-/// The texts of a config map (`data`) or a secret (`data`, base64).
+/// The `data` of a ConfigMap or Secret as text. A Secret's base64 is decoded.
 pub(crate) fn texts(object: &Value) -> BTreeMap<String, String> {
     let secret = object["kind"] == "Secret";
     let data = object.get("data").and_then(Value::as_object);
@@ -229,8 +234,8 @@ pub(crate) fn texts(object: &Value) -> BTreeMap<String, String> {
     data.into_iter().flatten().filter_map(|(key, value)| Some((key.clone(), read(value)?))).collect()
 }
 
-/// `REDIS_SERVICE_HOST` and its kin, as Docker links named them.
-fn service_variables(service: &Value, into: &mut BTreeMap<String, String>) {
+/// Adds `REDIS_SERVICE_HOST` and the other variables of Docker links for a Service.
+fn add_service_variables(service: &Value, into: &mut BTreeMap<String, String>) {
     let (Some(name), Some(ip)) = (service["metadata"]["name"].as_str(), service["spec"]["clusterIP"].as_str()) else {
         return;
     };
@@ -257,23 +262,6 @@ fn service_variables(service: &Value, into: &mut BTreeMap<String, String>) {
         into.insert(format!("{stem}_PORT"), number.to_string());
         into.insert(format!("{stem}_ADDR"), ip.into());
     }
-}
-
-/// The names of config maps and secrets that the pod's environment asks for: what is to be looked up.
-#[must_use]
-pub fn wanted(pod: &Pod) -> (Vec<&str>, Vec<&str>) {
-    let (mut maps, mut secrets) = (Vec::new(), Vec::new());
-    for container in pod.spec.containers.iter().chain(&pod.spec.init_containers) {
-        for from in &container.env_from {
-            maps.extend(from.config_map_ref.iter().map(|reference| reference.name.as_str()));
-            secrets.extend(from.secret_ref.iter().map(|reference| reference.name.as_str()));
-        }
-        for from in container.env.iter().filter_map(|EnvVar { value_from, .. }| value_from.as_ref()) {
-            maps.extend(from.config_map_key_ref.iter().map(|reference| reference.name.as_str()));
-            secrets.extend(from.secret_key_ref.iter().map(|reference| reference.name.as_str()));
-        }
-    }
-    (maps, secrets)
 }
 
 #[cfg(test)]

@@ -1,31 +1,31 @@
-//! What is observed of one pod on this machine: the plan's second argument. Values only; it never looks anything up.
+//! The observed state of one pod on this node, which is the input of plan and status. Plain data.
 use super::resources::Limits;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All that is known of a pod's things here.
+/// A pod's sandboxes, containers, probe results and running actions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Observed {
     /// The newest sandbox.
-    pub sandbox: Option<Sandbox>,
+    pub sandbox: Option<ObservedSandbox>,
     /// Older sandboxes whose containers have all been removed.
     pub empty_sandboxes: Vec<String>,
-    /// Attempts of each container, oldest first, over all sandboxes of the pod.
+    /// The runs of each container, oldest first, over all sandboxes of the pod.
     pub containers: BTreeMap<String, Vec<ContainerRun>>,
-    /// By container: whether its image is here for the next start.
-    pub images: BTreeMap<String, Image>,
+    /// By container: the state of its image for the next start.
+    pub images: BTreeMap<String, ImageState>,
     pub volumes_ready: bool,
-    /// What could not be made: `volumes`, `sandbox`, or a container's name prefixed with `container/`.
+    /// Failed actions, by keys such as `volumes`, `sandbox` and `container/NAME`.
     pub failures: BTreeMap<String, Failure>,
-    /// Probe tracks of the newest attempt of each container.
+    /// The probe states of each container's newest run.
     pub probes: BTreeMap<String, Probes>,
-    /// What is being done just now: `volumes`, `sandbox`, `remove`, `image/NAME`, `start/NAME`, `probe/NAME/KIND`, `discard/ID`, `resize/ID`,
-    /// `hook/ID` (a preStop hook).
+    /// Running actions: `volumes`, `sandbox`, `remove`, `image/NAME`, `start/NAME`, `probe/NAME/KIND`, `discard/ID`,
+    /// `resize/ID`, `hook/ID` (a preStop hook).
     pub busy: BTreeSet<String>,
-    /// Why the node cannot give the pod the resources that it asks for now: reason and message. Until it can, the old ones hold.
+    /// The reason and message of a resize that does not fit. The old resources apply until it does.
     pub resize_pending: Option<(&'static str, String)>,
-    /// Since when the pod is to end: its grace period begins then.
-    pub ending: Option<u64>,
+    /// The time at which termination and its grace period began.
+    pub terminating_since: Option<u64>,
     /// Containers whose preStop hook was started, and when their grace period ends.
     pub pre_stops: BTreeMap<String, u64>,
     /// Containers that were asked to stop, and when they will be killed.
@@ -35,7 +35,7 @@ pub struct Observed {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sandbox {
+pub struct ObservedSandbox {
     pub id: String,
     pub attempt: u32,
     pub ready: bool,
@@ -47,22 +47,22 @@ pub struct Sandbox {
 pub struct ContainerRun {
     pub id: String,
     pub sandbox: String,
-    /// Counts from 0; the restart count is the newest one's.
+    /// Counts from 0. The newest run's number is the restart count.
     pub attempt: u32,
-    /// Ends in a row before this one, for the back-off.
+    /// The back-off level: consecutive exits before this run.
     pub level: u32,
     pub image_id: String,
-    /// What it may use now; `None` where the runtime sets no limits.
+    /// The current limits; `None` if the runtime sets no limits.
     pub limits: Option<Limits>,
-    /// Resources and user that it was started with, in the words of a container's status; null if unknown.
+    /// The resources and the user at the start, as in `ContainerStatus`; null if unknown.
     pub resources: Value,
     pub user: Value,
-    pub state: State,
+    pub state: ContainerState,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum State {
-    /// Made and never started: a start that was interrupted.
+pub enum ContainerState {
+    /// Created but not started: the start is in progress or was interrupted.
     Created,
     Running {
         since: u64,
@@ -82,22 +82,22 @@ pub struct Exit {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Image {
-    Here { id: String },
+pub enum ImageState {
+    Present { id: String },
     Failed(Failure),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failure {
-    /// As Kubernetes words it: `ErrImagePull`, `CreateContainerConfigError`.
+    /// Kubernetes' reason, such as `ErrImagePull` or `CreateContainerConfigError`.
     pub reason: String,
     pub message: String,
     pub at: u64,
-    /// Failures in a row.
+    /// Consecutive failures.
     pub count: u32,
 }
 
-/// The three probes of one attempt.
+/// The three probe states of one container run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Probes {
     pub id: String,
@@ -106,13 +106,13 @@ pub struct Probes {
     pub liveness: ProbeState,
 }
 
-/// How one probe has gone so far.
+/// The results of one probe so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProbeState {
     pub passes: u32,
     pub failures: u32,
     pub last: Option<u64>,
-    /// Over a threshold: passed (`true`) or failed (`false`); `None` before either.
+    /// Whether the success (`true`) or the failure (`false`) threshold was reached last; `None` before either.
     pub verdict: Option<bool>,
     pub message: String,
 }
@@ -123,12 +123,12 @@ impl Observed {
         self.containers.get(container).and_then(|attempts| attempts.last())
     }
 
-    /// Every attempt that runs.
+    /// All running containers, with their names.
     pub fn running(&self) -> impl Iterator<Item = (&str, &ContainerRun)> {
         self.containers
             .iter()
             .flat_map(|(name, attempts)| attempts.iter().map(move |attempt| (name.as_str(), attempt)))
-            .filter(|(_, attempt)| matches!(attempt.state, State::Running { .. }))
+            .filter(|(_, attempt)| matches!(attempt.state, ContainerState::Running { .. }))
     }
 
     /// A container runs or is being started: the pod still uses its resources.
@@ -142,13 +142,13 @@ impl Observed {
         self.failures.get(what)
     }
 
-    /// Remembers that `what` failed at `now`.
+    /// Records that the action `what` failed at `now`.
     pub fn fail(&mut self, what: &str, reason: &str, message: String, now: u64) {
         let count = self.failures.get(what).map_or(0, |failure| failure.count) + 1;
         self.failures.insert(what.into(), Failure { reason: reason.into(), message, at: now, count });
     }
 
-    /// The tracks of the newest attempt; fresh ones for a new attempt.
+    /// The probe states of the run `id`. They are reset when the id changes.
     pub fn probes_mut(&mut self, container: &str, id: &str) -> &mut Probes {
         let probes = self.probes.entry(container.into()).or_default();
         if probes.id != id {
@@ -162,13 +162,13 @@ impl ContainerRun {
     #[must_use]
     pub fn exit(&self) -> Option<&Exit> {
         match &self.state {
-            State::Exited(exit) => Some(exit),
+            ContainerState::Exited(exit) => Some(exit),
             _ => None,
         }
     }
 
     #[must_use]
-    pub fn runs(&self) -> bool {
-        matches!(self.state, State::Running { .. })
+    pub fn is_running(&self) -> bool {
+        matches!(self.state, ContainerState::Running { .. })
     }
 }

@@ -1,23 +1,24 @@
-//! What is to be done for one pod now: desired and observed in, actions out. Pure: it neither does nor remembers anything.
+//! Computes a pod's next actions from its spec, its observed state and the time (kubelet: `computePodActions`). Pure.
 use super::backoff;
-use super::observed::{ContainerRun, Image, Observed, State};
-use super::probe::{self, Kind};
+use super::observed::{ContainerRun, ContainerState, ImageState, Observed};
+use super::probe::{self, ProbeKind};
 use super::resources::{Limits, limits};
 use super::spec::{Container, Pod};
 use crate::limits::STOP_GRACE_MIN;
 use api::injected_bugs::{Bug, injected};
 use api::revision::Millis;
 
-/// One thing to be done. Each is named in `Seen::busy` or `Seen::stopping` while it is under way, so it is never begun twice.
+/// One step of a plan. A running action is recorded in `Observed::busy` or `Observed::stopping`, so it never starts
+/// twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Make the pod's volumes.
+    /// Set up the pod's volumes.
     Volumes,
-    /// Make a sandbox; those before it are ended first, their network included.
+    /// Create a sandbox, after stopping earlier ones and releasing their network.
     RunSandbox {
         attempt: u32,
     },
-    /// See that the image of a container, or of a volume (`volume/NAME`), is here, by its pull policy.
+    /// Make the image of a container or a volume (`volume/NAME`) present, following its pull policy.
     Image {
         container: String,
     },
@@ -27,30 +28,31 @@ pub enum Action {
         attempt: u32,
         level: u32,
     },
-    /// Take away what an interrupted start or an old attempt left.
+    /// Remove a container that an interrupted start or an old run left behind.
     Discard {
         id: String,
     },
     Probe {
         container: String,
         id: String,
-        kind: Kind,
+        kind: ProbeKind,
     },
     /// Run the container's preStop hook for at most `grace` milliseconds.
     PreStop {
         container: String,
         id: String,
         grace: u64,
-        why: String,
+        reason: String,
     },
-    /// Send the stop signal, and SIGKILL after `grace` milliseconds. `why` is empty if `PreStop` has said it.
+    /// Send the stop signal, and SIGKILL after `grace` milliseconds. `why` is empty if `PreStop` has recorded the
+    /// Event.
     Stop {
         container: String,
         id: String,
         grace: u64,
-        why: String,
+        reason: String,
     },
-    /// Change what a running container may use.
+    /// Change the CPU and memory limits of a running container.
     Resize {
         id: String,
         limits: Limits,
@@ -62,14 +64,14 @@ pub enum Action {
     RemoveSandbox {
         id: String,
     },
-    /// Nothing runs any more: take everything of the pod away and say so.
+    /// Remove the sandboxes, volumes and logs of a stopped pod.
     Remove,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     pub actions: Vec<Action>,
-    /// Look again then, even if nothing happens.
+    /// The time at which to plan again, even if nothing changes.
     pub wake_at: Option<u64>,
 }
 
@@ -79,51 +81,51 @@ impl Plan {
     }
 }
 
-/// How a pod stands, as far as running it goes.
+/// Whether a pod should run, or why it should stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Course {
-    /// To be run.
+pub enum Stage {
+    /// The pod should run.
     Run,
-    /// All its containers have ended for good.
+    /// All containers have exited and will not restart.
     Done { failed: bool },
-    /// It may run no longer (`activeDeadlineSeconds`).
-    Late,
-    /// It takes more of the node than it may.
+    /// The pod has exceeded `activeDeadlineSeconds`.
+    DeadlineExceeded,
+    /// The pod has exceeded a storage limit.
     Evicted,
     /// Deletion has begun.
-    Ending,
+    Terminating,
 }
 
-/// The pod's course at `now`.
+/// The pod's stage at `now`.
 #[must_use]
-pub fn course(pod: &Pod, seen: &Observed, now: u64) -> Course {
+pub fn stage(pod: &Pod, observed: &Observed, now: u64) -> Stage {
     if pod.metadata.deletion_timestamp.is_some() {
-        return Course::Ending;
+        return Stage::Terminating;
     }
-    if let Some(failed) = settled(pod) {
-        return Course::Done { failed };
+    if let Some(failed) = terminal_phase(pod) {
+        return Stage::Done { failed };
     }
-    if seen.evicted.is_some() {
-        return Course::Evicted;
+    if observed.evicted.is_some() {
+        return Stage::Evicted;
     }
-    let done = done(pod, seen);
+    let done = completion(pod, observed);
     match (done, deadline(pod).filter(|deadline| now >= *deadline)) {
-        // Sidecars may still be stopping when the deadline passes: what ended before it counts.
-        (Some((failed, finished)), Some(deadline)) if finished < deadline => Course::Done { failed },
-        (_, Some(_)) => Course::Late,
-        (Some((failed, _)), None) => Course::Done { failed },
-        (None, None) => Course::Run,
+        // Sidecars may still be stopping at the deadline. A pod whose other containers exited in time is done.
+        (Some((failed, finished)), Some(deadline)) if finished < deadline => Stage::Done { failed },
+        (_, Some(_)) => Stage::DeadlineExceeded,
+        (Some((failed, _)), None) => Stage::Done { failed },
+        (None, None) => Stage::Run,
     }
 }
 
-/// Whether the pod has failed, and when its last container ended, if all have ended for good.
-fn done(pod: &Pod, seen: &Observed) -> Option<(bool, u64)> {
+/// If no container will run again: whether the pod has failed, and when its last container exited.
+fn completion(pod: &Pod, observed: &Observed) -> Option<(bool, u64)> {
     let last = |container: &Container| {
-        let exit = seen.newest(&container.name).and_then(ContainerRun::exit);
-        exit.filter(|exit| !backoff::again(pod, container, exit)).cloned()
+        let exit = observed.newest(&container.name).and_then(ContainerRun::exit);
+        exit.filter(|exit| !backoff::should_restart(pod, container, exit)).cloned()
     };
-    let begun = pod.spec.containers.iter().any(|container| seen.newest(&container.name).is_some());
-    let inits = pod.spec.init_containers.iter().filter(|container| !container.sidecar());
+    let begun = pod.spec.containers.iter().any(|container| observed.newest(&container.name).is_some());
+    let inits = pod.spec.init_containers.iter().filter(|container| !container.is_sidecar());
     let mut broken = inits.filter_map(last).filter(|exit| exit.code != 0);
     if let Some(exit) = broken.next().filter(|_| !begun) {
         return Some((true, exit.finished));
@@ -132,9 +134,9 @@ fn done(pod: &Pod, seen: &Observed) -> Option<(bool, u64)> {
     Some((ends.iter().any(|exit| exit.code != 0), ends.iter().map(|exit| exit.finished).max()?))
 }
 
-/// Whether the pod has failed, if the phase in the log is final. It stays so, whatever is still to be seen here.
+/// If the stored phase is terminal: whether it is `Failed`. A terminal phase never changes, whatever the runtime shows.
 #[must_use]
-pub fn settled(pod: &Pod) -> Option<bool> {
+pub fn terminal_phase(pod: &Pod) -> Option<bool> {
     match pod.status.get("phase").and_then(serde_json::Value::as_str) {
         Some("Succeeded") => Some(false),
         Some("Failed") => Some(true),
@@ -148,32 +150,36 @@ fn deadline(pod: &Pod) -> Option<u64> {
     Some(start.0.saturating_add(seconds.saturating_mul(1_000)))
 }
 
-/// What to do now, and when to look again.
+/// Returns the actions to start now, and the time at which to plan again.
 #[must_use]
-pub fn plan(pod: &Pod, seen: &Observed, now: u64) -> Plan {
+pub fn plan(pod: &Pod, observed: &Observed, now: u64) -> Plan {
     let mut plan = Plan::default();
-    if seen.busy.contains("remove") {
+    if observed.busy.contains("remove") {
         return plan;
     }
-    match course(pod, seen, now) {
-        Course::Ending => {
-            if end(pod, seen, now, "the pod is being deleted", &mut plan) && due_now("remove", seen, now, &mut plan) {
+    match stage(pod, observed, now) {
+        Stage::Terminating => {
+            if terminate_pod(pod, observed, now, "the pod is being deleted", &mut plan)
+                && due_now("remove", observed, now, &mut plan)
+            {
                 plan.actions.push(Action::Remove);
             }
         }
-        Course::Late => _ = end(pod, seen, now, "the pod was active longer than its deadline", &mut plan),
-        Course::Evicted => _ = end(pod, seen, now, "the pod is evicted", &mut plan),
-        Course::Done { .. } => _ = end(pod, seen, now, "the pod's other containers have ended", &mut plan),
-        Course::Run => {
+        Stage::DeadlineExceeded => {
+            _ = terminate_pod(pod, observed, now, "the pod was active longer than its deadline", &mut plan)
+        }
+        Stage::Evicted => _ = terminate_pod(pod, observed, now, "the pod is evicted", &mut plan),
+        Stage::Done { .. } => _ = terminate_pod(pod, observed, now, "the pod's other containers have ended", &mut plan),
+        Stage::Run => {
             if let Some(deadline) = deadline(pod) {
                 plan.wake(deadline);
             }
-            run(pod, seen, now, &mut plan);
-            for attempts in seen.containers.values() {
-                discard_old(attempts, seen, now, &mut plan);
+            run_pod(pod, observed, now, &mut plan);
+            for attempts in observed.containers.values() {
+                discard_old(attempts, observed, now, &mut plan);
             }
-            for id in &seen.empty_sandboxes {
-                if due_now(&format!("discard/{id}"), seen, now, &mut plan) {
+            for id in &observed.empty_sandboxes {
+                if due_now(&format!("discard/{id}"), observed, now, &mut plan) {
                     plan.actions.push(Action::RemoveSandbox { id: id.clone() });
                 }
             }
@@ -182,32 +188,33 @@ pub fn plan(pod: &Pod, seen: &Observed, now: u64) -> Plan {
     plan
 }
 
-/// Stops what runs; true once nothing runs and the sandbox is down. One grace period covers the whole pod: sidecars are stopped
-/// after all other containers have ended, the last one first, or when the grace period is over.
-fn end(pod: &Pod, seen: &Observed, now: u64, why: &str, plan: &mut Plan) -> bool {
-    let grace = if seen.evicted.is_some() { 0 } else { pod.grace_seconds().saturating_mul(1_000) };
-    let kill_at = seen.ending.unwrap_or(now).saturating_add(grace);
+/// Stops the pod. Returns true once all containers and the sandbox have stopped. One grace period covers the whole pod:
+/// sidecars stop in reverse order after the other containers, or when the grace period is over.
+fn terminate_pod(pod: &Pod, observed: &Observed, now: u64, reason: &str, plan: &mut Plan) -> bool {
+    let grace = if observed.evicted.is_some() { 0 } else { pod.grace_seconds().saturating_mul(1_000) };
+    let kill_at = observed.terminating_since.unwrap_or(now).saturating_add(grace);
     let rank = |name: &str| {
-        let sidecar = |init: &Container| init.name == name && init.sidecar();
+        let sidecar = |init: &Container| init.name == name && init.is_sidecar();
         pod.spec.init_containers.iter().position(sidecar).unwrap_or(usize::MAX)
     };
-    let running: Vec<_> = seen.running().collect();
+    let running: Vec<_> = observed.running().collect();
     let first = running.iter().map(|(name, _)| rank(name)).max();
     for (name, attempt) in &running {
         if let Some(container) = pod.container(name) {
-            ask(seen, container, attempt, true, now, plan);
+            plan_probes(observed, container, attempt, true, now, plan);
         }
-        let turn = Some(rank(name)) == first;
-        stop(pod, seen, (name, attempt), &Stopping { kill_at, turn, why }, now, plan);
+        let may_signal = Some(rank(name)) == first;
+        stop_container(pod, observed, (name, attempt), &StopOptions { kill_at, may_signal, reason }, now, plan);
     }
-    let starting = seen.busy.iter().any(|busy| busy.starts_with("start/") || busy == "sandbox" || busy == "volumes");
+    let starting =
+        observed.busy.iter().any(|busy| busy.starts_with("start/") || busy == "sandbox" || busy == "volumes");
     if !running.is_empty() || starting {
         return false;
     }
-    match &seen.sandbox {
-        // One that was lost holds its address until it is stopped.
+    match &observed.sandbox {
+        // A dead sandbox holds its address until it is stopped.
         Some(sandbox) if sandbox.ready || !sandbox.ips.is_empty() => {
-            if !seen.busy.contains("sandbox") && due_now("end", seen, now, plan) {
+            if !observed.busy.contains("sandbox") && due_now("end", observed, now, plan) {
                 plan.actions.push(Action::StopSandbox { id: sandbox.id.clone() });
             }
             false
@@ -216,90 +223,105 @@ fn end(pod: &Pod, seen: &Observed, now: u64, why: &str, plan: &mut Plan) -> bool
     }
 }
 
-/// How a container is to be stopped.
-struct Stopping<'a> {
+/// The parameters for stopping a container.
+struct StopOptions<'a> {
     kill_at: u64,
-    /// False: others must end before its stop signal is sent. Its preStop hook does not wait.
-    turn: bool,
-    why: &'a str,
+    /// False: the stop signal waits until other containers have exited. The preStop hook does not wait.
+    may_signal: bool,
+    reason: &'a str,
 }
 
-/// Stops a container: first its preStop hook, then the signal. Does nothing if it was asked already with no more grace than now.
-fn stop(pod: &Pod, seen: &Observed, (name, attempt): (&str, &ContainerRun), by: &Stopping, now: u64, plan: &mut Plan) {
+/// Stops a container: first its preStop hook, then the signal. A running stop is repeated only to shorten its grace
+/// period.
+fn stop_container(
+    pod: &Pod,
+    observed: &Observed,
+    (name, attempt): (&str, &ContainerRun),
+    by: &StopOptions,
+    now: u64,
+    plan: &mut Plan,
+) {
     let (container, id) = (name.to_owned(), attempt.id.clone());
-    let hooked = seen.pre_stops.get(&id);
+    let hooked = observed.pre_stops.get(&id);
     let kill_at = hooked.map_or(by.kill_at, |planned| by.kill_at.min(*planned));
-    if now < kill_at && !seen.stopping.contains_key(&id) {
+    if now < kill_at && !observed.stopping.contains_key(&id) {
         let hook = pod.container(name).is_some_and(|container| container.lifecycle.pre_stop.is_some());
         if hook && hooked.is_none() {
-            plan.actions.push(Action::PreStop { container, id, grace: kill_at - now, why: by.why.into() });
+            plan.actions.push(Action::PreStop { container, id, grace: kill_at - now, reason: by.reason.into() });
             return plan.wake(kill_at);
         }
-        if !by.turn || seen.busy.contains(&format!("hook/{id}")) {
+        if !by.may_signal || observed.busy.contains(&format!("hook/{id}")) {
             return plan.wake(kill_at);
         }
     }
     let grace = kill_at.saturating_sub(now).max(STOP_GRACE_MIN);
-    let asked = seen.stopping.get(&id).is_some_and(|planned| *planned <= now.saturating_add(grace));
-    if !asked && due_now(&format!("stop/{id}"), seen, now, plan) {
-        let why = if hooked.is_some() { String::new() } else { by.why.into() };
-        plan.actions.push(Action::Stop { container, id, grace, why });
+    let requested = observed.stopping.get(&id).is_some_and(|planned| *planned <= now.saturating_add(grace));
+    if !requested && due_now(&format!("stop/{id}"), observed, now, plan) {
+        let reason = if hooked.is_some() { String::new() } else { by.reason.into() };
+        plan.actions.push(Action::Stop { container, id, grace, reason });
     }
 }
 
-/// Asks the probes of a running container that are due. One that is being stopped is asked for its readiness only.
-fn ask(seen: &Observed, container: &Container, attempt: &ContainerRun, stopping: bool, now: u64, plan: &mut Plan) {
-    let State::Running { since } = attempt.state else { return };
-    let probes = seen.probes.get(&container.name).filter(|probes| probes.id == attempt.id);
+/// Plans the due probes of a running container. A stopping container gets only its readiness probe.
+fn plan_probes(
+    observed: &Observed,
+    container: &Container,
+    attempt: &ContainerRun,
+    stopping: bool,
+    now: u64,
+    plan: &mut Plan,
+) {
+    let ContainerState::Running { since } = attempt.state else { return };
+    let probes = observed.probes.get(&container.name).filter(|probes| probes.id == attempt.id);
     let (due, wake) = probe::schedule(container, probes, since, now);
     wake.into_iter().for_each(|when| plan.wake(when));
-    for kind in due.into_iter().filter(|kind| !stopping || *kind == Kind::Readiness) {
-        if !seen.busy.contains(&format!("probe/{}/{}", container.name, kind.name())) {
+    for kind in due.into_iter().filter(|kind| !stopping || *kind == ProbeKind::Readiness) {
+        if !observed.busy.contains(&format!("probe/{}/{}", container.name, kind.name())) {
             plan.actions.push(Action::Probe { container: container.name.clone(), id: attempt.id.clone(), kind });
         }
     }
 }
 
-fn run(pod: &Pod, seen: &Observed, now: u64, plan: &mut Plan) {
-    if !seen.volumes_ready {
+fn run_pod(pod: &Pod, observed: &Observed, now: u64, plan: &mut Plan) {
+    if !observed.volumes_ready {
         let images = pod.spec.volumes.iter().filter(|volume| volume.image.is_some());
-        let missing = images.filter(|volume| !image(seen, &format!("volume/{}", volume.name), now, plan));
-        if missing.count() == 0 && due_now("volumes", seen, now, plan) {
+        let missing = images.filter(|volume| !ensure_image(observed, &format!("volume/{}", volume.name), now, plan));
+        if missing.count() == 0 && due_now("volumes", observed, now, plan) {
             plan.actions.push(Action::Volumes);
         }
         return;
     }
-    let Some(sandbox) = seen.sandbox.as_ref().filter(|sandbox| sandbox.ready) else {
-        let due = seen.sandbox.as_ref().map_or(0, |lost| backoff::sandbox_due(lost, now));
+    let Some(sandbox) = observed.sandbox.as_ref().filter(|sandbox| sandbox.ready) else {
+        let due = observed.sandbox.as_ref().map_or(0, |lost| backoff::sandbox_due(lost, now));
         if now < due {
             plan.wake(due);
-        } else if due_now("sandbox", seen, now, plan) {
-            let attempt = seen.sandbox.as_ref().map_or(0, |sandbox| sandbox.attempt + 1);
+        } else if due_now("sandbox", observed, now, plan) {
+            let attempt = observed.sandbox.as_ref().map_or(0, |sandbox| sandbox.attempt + 1);
             plan.actions.push(Action::RunSandbox { attempt });
         }
         return;
     };
     for container in &pod.spec.ephemeral_containers {
-        keep(pod, seen, container, &sandbox.id, now, plan);
+        sync_container(pod, observed, container, &sandbox.id, now, plan);
     }
-    if !inits(pod, seen, &sandbox.id, now, plan) {
+    if !run_init_containers(pod, observed, &sandbox.id, now, plan) {
         return;
     }
     for container in &pod.spec.containers {
-        keep(pod, seen, container, &sandbox.id, now, plan);
+        sync_container(pod, observed, container, &sandbox.id, now, plan);
     }
 }
 
-/// Runs init containers in their order; true once all have done their part.
-fn inits(pod: &Pod, seen: &Observed, sandbox: &str, now: u64, plan: &mut Plan) -> bool {
+/// Runs init containers in order. Returns true once all have completed and all sidecars have started.
+fn run_init_containers(pod: &Pod, observed: &Observed, sandbox: &str, now: u64, plan: &mut Plan) -> bool {
     let begun =
-        pod.spec.containers.iter().any(|c| seen.newest(&c.name).is_some_and(|attempt| attempt.sandbox == sandbox));
+        pod.spec.containers.iter().any(|c| observed.newest(&c.name).is_some_and(|attempt| attempt.sandbox == sandbox));
     for container in &pod.spec.init_containers {
-        let newest = seen.newest(&container.name);
-        if container.sidecar() {
-            keep(pod, seen, container, sandbox, now, plan);
-            let up =
-                newest.is_some_and(ContainerRun::runs) && probe::started(container, seen.probes.get(&container.name));
+        let newest = observed.newest(&container.name);
+        if container.is_sidecar() {
+            sync_container(pod, observed, container, sandbox, now, plan);
+            let up = newest.is_some_and(ContainerRun::is_running)
+                && probe::started(container, observed.probes.get(&container.name));
             if !up && !begun {
                 return false;
             }
@@ -308,44 +330,44 @@ fn inits(pod: &Pod, seen: &Observed, sandbox: &str, now: u64, plan: &mut Plan) -
         let done = newest
             .is_some_and(|attempt| attempt.sandbox == sandbox && attempt.exit().is_some_and(|exit| exit.code == 0));
         if !done && !begun {
-            keep(pod, seen, container, sandbox, now, plan);
+            sync_container(pod, observed, container, sandbox, now, plan);
             return false;
         }
     }
     true
 }
 
-/// Keeps one container going as its policy asks.
-fn keep(pod: &Pod, seen: &Observed, container: &Container, sandbox: &str, now: u64, plan: &mut Plan) {
-    let Some(newest) = seen.newest(&container.name) else {
-        return start(seen, container, 0, 0, now, plan);
+/// Starts, probes, resizes or restarts one container, following its restart policy.
+fn sync_container(pod: &Pod, observed: &Observed, container: &Container, sandbox: &str, now: u64, plan: &mut Plan) {
+    let Some(newest) = observed.newest(&container.name) else {
+        return start_container(observed, container, 0, 0, now, plan);
     };
     match &newest.state {
-        State::Created => {
-            let starting = seen.busy.contains(&format!("start/{}", container.name));
-            if !starting && due_now(&format!("discard/{}", newest.id), seen, now, plan) {
+        ContainerState::Created => {
+            let starting = observed.busy.contains(&format!("start/{}", container.name));
+            if !starting && due_now(&format!("discard/{}", newest.id), observed, now, plan) {
                 plan.actions.push(Action::Discard { id: newest.id.clone() });
             }
         }
-        State::Running { .. } => {
-            let probes = seen.probes.get(&container.name).filter(|probes| probes.id == newest.id);
-            let sick = probe::sick(container, probes);
-            ask(seen, container, newest, sick.is_some(), now, plan);
-            if let Some((why, grace)) = sick {
+        ContainerState::Running { .. } => {
+            let probes = observed.probes.get(&container.name).filter(|probes| probes.id == newest.id);
+            let failed_probe = probe::failed_probe(container, probes);
+            plan_probes(observed, container, newest, failed_probe.is_some(), now, plan);
+            if let Some((reason, grace)) = failed_probe {
                 let grace = grace.unwrap_or_else(|| pod.grace_seconds()).saturating_mul(1_000);
-                let by = Stopping { kill_at: now.saturating_add(grace), turn: true, why: &why };
-                stop(pod, seen, (&container.name, newest), &by, now, plan);
+                let by = StopOptions { kill_at: now.saturating_add(grace), may_signal: true, reason: &reason };
+                stop_container(pod, observed, (&container.name, newest), &by, now, plan);
             } else {
-                resize(pod, seen, container, newest, now, plan);
+                resize(pod, observed, container, newest, now, plan);
             }
         }
-        State::Exited(exit) => {
+        ContainerState::Exited(exit) => {
             let moved = newest.sandbox != sandbox;
-            let again = backoff::again(pod, container, exit);
-            let due = if moved && again { exit.finished } else { backoff::due(newest, exit) };
-            let again = again || (moved && init_of(pod, container));
+            let again = backoff::should_restart(pod, container, exit);
+            let due = if moved && again { exit.finished } else { backoff::restart_due(newest, exit) };
+            let again = again || (moved && is_init_container(pod, container));
             if again && due <= now {
-                start(seen, container, newest.attempt + 1, backoff::level_after(newest, exit), now, plan);
+                start_container(observed, container, newest.attempt + 1, backoff::level_after(newest, exit), now, plan);
             } else if again {
                 plan.wake(due);
             }
@@ -353,60 +375,63 @@ fn keep(pod: &Pod, seen: &Observed, container: &Container, sandbox: &str, now: u
     }
 }
 
-/// Gives a running container the CPU and memory that its spec says now. It is restarted where its resize policy asks for that.
-fn resize(pod: &Pod, seen: &Observed, container: &Container, attempt: &ContainerRun, now: u64, plan: &mut Plan) {
-    let wanted = limits(&container.resources);
-    let Some(held) = attempt.limits.filter(|held| *held != wanted) else { return };
-    let memory = held.memory_bytes != wanted.memory_bytes;
-    let cpu = (held.cpu_shares, held.cpu_quota) != (wanted.cpu_shares, wanted.cpu_quota);
+/// Applies changed CPU and memory to a running container. Restarts the container if its resize policy requires that.
+fn resize(pod: &Pod, observed: &Observed, container: &Container, attempt: &ContainerRun, now: u64, plan: &mut Plan) {
+    let desired = limits(&container.resources);
+    let Some(current) = attempt.limits.filter(|current| *current != desired) else { return };
+    let memory = current.memory_bytes != desired.memory_bytes;
+    let cpu = (current.cpu_shares, current.cpu_quota) != (desired.cpu_shares, desired.cpu_quota);
     let restarts = container.resize_policy.iter().any(|policy| {
         let changed = (memory && policy.resource_name == "memory") || (cpu && policy.resource_name == "cpu");
         changed && policy.restart_policy == "RestartContainer"
     });
     if restarts {
         let kill_at = now.saturating_add(pod.grace_seconds().saturating_mul(1_000));
-        let by =
-            Stopping { kill_at, turn: true, why: "its resources change, and its resize policy is RestartContainer" };
-        stop(pod, seen, (&container.name, attempt), &by, now, plan);
-    } else if due_now(&format!("resize/{}", attempt.id), seen, now, plan) {
-        plan.actions.push(Action::Resize { id: attempt.id.clone(), limits: wanted });
+        let by = StopOptions {
+            kill_at,
+            may_signal: true,
+            reason: "its resources change, and its resize policy is RestartContainer",
+        };
+        stop_container(pod, observed, (&container.name, attempt), &by, now, plan);
+    } else if due_now(&format!("resize/{}", attempt.id), observed, now, plan) {
+        plan.actions.push(Action::Resize { id: attempt.id.clone(), limits: desired });
     }
 }
 
-/// An init container that ended in an older sandbox runs once more in the new one.
-fn init_of(pod: &Pod, container: &Container) -> bool {
+/// Whether the container is an init container. Those run again in a new sandbox.
+fn is_init_container(pod: &Pod, container: &Container) -> bool {
     pod.spec.init_containers.iter().any(|init| init.name == container.name)
 }
 
-fn start(seen: &Observed, container: &Container, attempt: u32, level: u32, now: u64, plan: &mut Plan) {
+fn start_container(observed: &Observed, container: &Container, attempt: u32, level: u32, now: u64, plan: &mut Plan) {
     let name = &container.name;
-    if seen.busy.contains(&format!("start/{name}")) && !injected(Bug::StartsTwice) {
+    if observed.busy.contains(&format!("start/{name}")) && !injected(Bug::StartsTwice) {
         return;
     }
-    if let Some(failure) = seen.failure(&format!("container/{name}")) {
-        let due = backoff::make_due(failure);
+    if let Some(failure) = observed.failure(&format!("container/{name}")) {
+        let due = backoff::retry_due(failure);
         if now < due {
             return plan.wake(due);
         }
     }
-    if image(seen, name, now, plan) {
+    if ensure_image(observed, name, now, plan) {
         plan.actions.push(Action::Start { container: name.clone(), attempt, level });
     }
 }
 
-/// True if the image of a container or volume is here; if not, it is pulled when its time has come.
-fn image(seen: &Observed, name: &str, now: u64, plan: &mut Plan) -> bool {
-    if seen.busy.contains(&format!("image/{name}")) {
+/// Returns whether the image of a container or volume is present. Otherwise plans a pull, after any back-off.
+fn ensure_image(observed: &Observed, name: &str, now: u64, plan: &mut Plan) -> bool {
+    if observed.busy.contains(&format!("image/{name}")) {
         return false;
     }
-    match seen.images.get(name) {
-        Some(Image::Here { .. }) => return true,
-        Some(Image::Failed(failure)) if now < backoff::pull_due(failure) => {
+    match observed.images.get(name) {
+        Some(ImageState::Present { .. }) => return true,
+        Some(ImageState::Failed(failure)) if now < backoff::pull_due(failure) => {
             plan.wake(backoff::pull_due(failure));
-            // The reason turns from "failed" to "waiting" after a moment: a status of its own.
-            let turn = failure.at + crate::limits::ERROR_SHOWN;
-            if now < turn {
-                plan.wake(turn);
+            // The status changes from `ErrImagePull` to `ImagePullBackOff` at this time.
+            let back_off_at = failure.at + crate::limits::ERROR_SHOWN;
+            if now < back_off_at {
+                plan.wake(back_off_at);
             }
         }
         _ => plan.actions.push(Action::Image { container: name.to_owned() }),
@@ -414,12 +439,12 @@ fn image(seen: &Observed, name: &str, now: u64, plan: &mut Plan) -> bool {
     false
 }
 
-/// True if `what` is to be done now: it is not under way, and if it failed it has waited.
-fn due_now(what: &str, seen: &Observed, now: u64, plan: &mut Plan) -> bool {
-    if seen.busy.contains(what) {
+/// Whether the action `what` may start now: it is not running and not in back-off.
+fn due_now(what: &str, observed: &Observed, now: u64, plan: &mut Plan) -> bool {
+    if observed.busy.contains(what) {
         return false;
     }
-    match seen.failure(what).map(backoff::make_due) {
+    match observed.failure(what).map(backoff::retry_due) {
         Some(due) if now < due => {
             plan.wake(due);
             false
@@ -428,11 +453,11 @@ fn due_now(what: &str, seen: &Observed, now: u64, plan: &mut Plan) -> bool {
     }
 }
 
-/// Older ended attempts than are kept for their logs go away.
-fn discard_old(attempts: &[ContainerRun], seen: &Observed, now: u64, plan: &mut Plan) {
+/// Removes exited containers beyond those that are kept for their logs.
+fn discard_old(attempts: &[ContainerRun], observed: &Observed, now: u64, plan: &mut Plan) {
     let old = attempts.len().saturating_sub(crate::limits::ATTEMPTS_KEPT);
     for attempt in attempts.iter().take(old) {
-        if attempt.exit().is_some() && due_now(&format!("discard/{}", attempt.id), seen, now, plan) {
+        if attempt.exit().is_some() && due_now(&format!("discard/{}", attempt.id), observed, now, plan) {
             plan.actions.push(Action::Discard { id: attempt.id.clone() });
         }
     }

@@ -1,15 +1,15 @@
-//! Probes, purely: when one is due and what its result means. Who asks the container is `probing`.
+//! Schedules probes and applies their thresholds. Pure: `agent::prober` runs the probes.
 use super::observed::{ProbeState, Probes};
 use super::spec::{Container, Probe};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ProbeKind {
     Startup,
     Readiness,
     Liveness,
 }
 
-impl Kind {
+impl ProbeKind {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -29,7 +29,7 @@ impl Kind {
     }
 
     #[must_use]
-    pub fn track(self, probes: &Probes) -> &ProbeState {
+    pub fn state(self, probes: &Probes) -> &ProbeState {
         match self {
             Self::Startup => &probes.startup,
             Self::Readiness => &probes.readiness,
@@ -37,7 +37,7 @@ impl Kind {
         }
     }
 
-    pub fn track_mut(self, probes: &mut Probes) -> &mut ProbeState {
+    pub fn state_mut(self, probes: &mut Probes) -> &mut ProbeState {
         match self {
             Self::Startup => &mut probes.startup,
             Self::Readiness => &mut probes.readiness,
@@ -46,37 +46,37 @@ impl Kind {
     }
 }
 
-/// When `probe` is next to be asked, of a container that runs since `since`.
+/// The time of the next probe for a container that started at `since`.
 #[must_use]
-pub fn due(probe: &Probe, track: &ProbeState, since: u64) -> u64 {
+pub fn due(probe: &Probe, state: &ProbeState, since: u64) -> u64 {
     let period = probe.period_seconds.unwrap_or(10).max(1) * 1_000;
-    match track.last {
+    match state.last {
         Some(last) => last.saturating_add(period),
         None => since.saturating_add(probe.initial_delay_seconds.saturating_mul(1_000)),
     }
 }
 
-/// Milliseconds one asking may take.
+/// The timeout of one probe in milliseconds.
 #[must_use]
-pub fn patience(probe: &Probe) -> u64 {
+pub fn timeout_ms(probe: &Probe) -> u64 {
     probe.timeout_seconds.unwrap_or(1).max(1) * 1_000
 }
 
-/// Folds one result into the track.
-pub fn record(probe: &Probe, track: &mut ProbeState, passed: bool, message: &str, now: u64) {
-    track.last = Some(now);
-    message.clone_into(&mut track.message);
+/// Records one result and applies the thresholds.
+pub fn record(probe: &Probe, state: &mut ProbeState, passed: bool, message: &str, now: u64) {
+    state.last = Some(now);
+    message.clone_into(&mut state.message);
     if passed {
-        track.failures = 0;
-        track.passes = track.passes.saturating_add(1);
-        if track.passes >= probe.success_threshold.unwrap_or(1).max(1) {
-            track.verdict = Some(true);
+        state.failures = 0;
+        state.passes = state.passes.saturating_add(1);
+        if state.passes >= probe.success_threshold.unwrap_or(1).max(1) {
+            state.verdict = Some(true);
         }
     } else {
-        track.passes = 0;
-        track.failures = track.failures.saturating_add(1);
-        if track.failures >= probe.failure_threshold.unwrap_or(3).max(1) {
-            track.verdict = Some(false);
+        state.passes = 0;
+        state.failures = state.failures.saturating_add(1);
+        if state.failures >= probe.failure_threshold.unwrap_or(3).max(1) {
+            state.verdict = Some(false);
         }
     }
 }
@@ -94,35 +94,36 @@ pub fn ready(container: &Container, probes: Option<&Probes>) -> bool {
         && (container.readiness_probe.is_none() || probes.is_some_and(|probes| probes.readiness.verdict == Some(true)))
 }
 
-/// Why a running container must be ended, if a probe says so, and that probe's own grace period in seconds.
+/// If a startup or liveness probe has failed: the message, and the probe's own grace period in seconds.
 #[must_use]
-pub fn sick(container: &Container, probes: Option<&Probes>) -> Option<(String, Option<u64>)> {
+pub fn failed_probe(container: &Container, probes: Option<&Probes>) -> Option<(String, Option<u64>)> {
     let probes = probes?;
-    [Kind::Startup, Kind::Liveness].into_iter().find_map(|kind| {
-        let track = kind.track(probes);
-        let probe = kind.of(container).filter(|_| track.verdict == Some(false))?;
-        let why = format!("Container {} failed {} probe: {}", container.name, kind.name(), track.message);
-        Some((why, probe.termination_grace_period_seconds))
+    [ProbeKind::Startup, ProbeKind::Liveness].into_iter().find_map(|kind| {
+        let state = kind.state(probes);
+        let probe = kind.of(container).filter(|_| state.verdict == Some(false))?;
+        let error = format!("Container {} failed {} probe: {}", container.name, kind.name(), state.message);
+        Some((error, probe.termination_grace_period_seconds))
     })
 }
 
-/// The probes to be asked now, and when the next is due.
+/// The probes to run now, and the time at which the next one is due.
 #[must_use]
-pub fn schedule(container: &Container, probes: Option<&Probes>, since: u64, now: u64) -> (Vec<Kind>, Option<u64>) {
+pub fn schedule(container: &Container, probes: Option<&Probes>, since: u64, now: u64) -> (Vec<ProbeKind>, Option<u64>) {
     let fresh = Probes::default();
-    let tracks = probes.unwrap_or(&fresh);
-    let kinds: &[Kind] = if started(container, probes) { &[Kind::Readiness, Kind::Liveness] } else { &[Kind::Startup] };
-    let (mut ask, mut wake) = (Vec::new(), None::<u64>);
+    let states = probes.unwrap_or(&fresh);
+    let kinds: &[ProbeKind] =
+        if started(container, probes) { &[ProbeKind::Readiness, ProbeKind::Liveness] } else { &[ProbeKind::Startup] };
+    let (mut due_now, mut wake) = (Vec::new(), None::<u64>);
     for kind in kinds {
         let Some(probe) = kind.of(container) else { continue };
-        let when = due(probe, kind.track(tracks), since);
+        let when = due(probe, kind.state(states), since);
         if when <= now {
-            ask.push(*kind);
+            due_now.push(*kind);
         } else {
             wake = Some(wake.map_or(when, |earlier| earlier.min(when)));
         }
     }
-    (ask, wake)
+    (due_now, wake)
 }
 
 #[cfg(test)]
@@ -151,9 +152,9 @@ mod tests {
             (&[false, false, true], Some(true)),
         ];
         for (results, verdict) in table {
-            let mut track = ProbeState::default();
-            results.iter().for_each(|passed| record(probe, &mut track, *passed, "m", 5));
-            assert_eq!(track.verdict, verdict, "{results:?}");
+            let mut state = ProbeState::default();
+            results.iter().for_each(|passed| record(probe, &mut state, *passed, "m", 5));
+            assert_eq!(state.verdict, verdict, "{results:?}");
         }
     }
 
@@ -163,11 +164,11 @@ mod tests {
             "startupProbe": {"exec": {"command": ["a"]}, "initialDelaySeconds": 3, "periodSeconds": 2},
             "readinessProbe": {"httpGet": {"port": "web"}}, "livenessProbe": {"httpGet": {"port": 80}, "initialDelaySeconds": 60}}));
         assert_eq!(schedule(&container, None, 0, 2_999), (vec![], Some(3_000)));
-        assert_eq!(schedule(&container, None, 0, 3_000), (vec![Kind::Startup], None));
+        assert_eq!(schedule(&container, None, 0, 3_000), (vec![ProbeKind::Startup], None));
         let mut probes = Probes::default();
         assert!(!ready(&container, Some(&probes)));
         record(container.startup_probe.as_ref().expect("there"), &mut probes.startup, true, "", 3_000);
-        assert_eq!(schedule(&container, Some(&probes), 0, 3_100), (vec![Kind::Readiness], Some(60_000)));
+        assert_eq!(schedule(&container, Some(&probes), 0, 3_100), (vec![ProbeKind::Readiness], Some(60_000)));
         assert!(started(&container, Some(&probes)) && !ready(&container, Some(&probes)));
         record(container.readiness_probe.as_ref().expect("there"), &mut probes.readiness, true, "", 3_200);
         assert!(ready(&container, Some(&probes)));

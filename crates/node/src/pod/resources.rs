@@ -1,13 +1,13 @@
-//! Amounts of a container's resources as the kernel wants them: thousandths of a core, bytes. Pure.
-use super::spec::{Amount, Pod, Resources};
+//! Converts container resources into cgroup limits, and computes a pod's QoS class. Pure.
+use super::spec::{Pod, Quantity, Resources};
 use serde::{Deserialize, Serialize};
 
-/// Thousandths of the unit that `amount` means, rounded up; `None` if it is no quantity.
+/// The quantity in thousandths, rounded up; `None` if it is invalid.
 #[must_use]
-pub fn thousandths(amount: &Amount) -> Option<i128> {
+pub fn thousandths(amount: &Quantity) -> Option<i128> {
     let text = match amount {
-        Amount::Text(text) => text.clone(),
-        Amount::Number(number) => number.to_string(),
+        Quantity::Text(text) => text.clone(),
+        Quantity::Number(number) => number.to_string(),
     };
     let split = text.find(|c: char| !(c.is_ascii_digit() || c == '.' || c == '-' || c == '+')).unwrap_or(text.len());
     let (number, suffix) = text.split_at(split);
@@ -41,12 +41,12 @@ pub fn thousandths(amount: &Amount) -> Option<i128> {
 
 /// Thousandths of a core.
 #[must_use]
-pub fn millicores(amounts: &std::collections::BTreeMap<String, Amount>) -> Option<u64> {
+pub fn millicores(amounts: &std::collections::BTreeMap<String, Quantity>) -> Option<u64> {
     u64::try_from(thousandths(amounts.get("cpu")?)?).ok()
 }
 
 #[must_use]
-pub fn memory_bytes(amounts: &std::collections::BTreeMap<String, Amount>) -> Option<u64> {
+pub fn memory_bytes(amounts: &std::collections::BTreeMap<String, Quantity>) -> Option<u64> {
     u64::try_from(thousandths(amounts.get("memory")?)?.checked_add(999)? / 1_000).ok()
 }
 
@@ -64,7 +64,7 @@ pub fn quota(resources: &Resources) -> Option<i64> {
     i64::try_from(milli.saturating_mul(100).max(1_000)).ok()
 }
 
-/// What a container may use of CPU and memory. It can be changed while the container runs.
+/// A container's CPU and memory limits. They can change while the container runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     pub cpu_shares: u64,
@@ -79,7 +79,7 @@ pub fn limits(resources: &Resources) -> Limits {
     Limits { cpu_shares: shares(resources), cpu_quota: quota(resources), memory_bytes }
 }
 
-/// What a pod as a whole may use, as far as its own `resources` say it. No CPU shares mean those of its containers together.
+/// The limits from pod-level `resources`. Zero CPU shares mean the sum of the containers' shares.
 #[must_use]
 pub fn pod_limits(resources: &Resources) -> Limits {
     let names_cpu = resources.requests.contains_key("cpu") || resources.limits.contains_key("cpu");
@@ -104,14 +104,14 @@ impl Qos {
     }
 }
 
-/// The pod's quality-of-service class, as Kubernetes computes it over cpu and memory: by the pod's own resources, if it says any.
+/// The pod's QoS class, from CPU and memory. Pod-level resources take precedence over those of containers.
 #[must_use]
 pub fn qos(pod: &Pod) -> Qos {
     let (spec, own) = (&pod.spec, &pod.spec.resources);
     let containers = spec.containers.iter().chain(&spec.init_containers).map(|container| &container.resources);
     let all: Vec<&Resources> =
         if own.requests.is_empty() && own.limits.is_empty() { containers.collect() } else { vec![own] };
-    let set = |amount: Option<&Amount>| amount.and_then(thousandths).filter(|amount| *amount > 0);
+    let set = |amount: Option<&Quantity>| amount.and_then(thousandths).filter(|amount| *amount > 0);
     let mut any = false;
     let mut guaranteed = true;
     for resources in &all {
@@ -151,7 +151,7 @@ mod tests {
             ("9999999999999999999999999999999999999999P", None),
         ];
         for (text, expected) in table {
-            assert_eq!(thousandths(&Amount::Text(text.into())), expected, "{text}");
+            assert_eq!(thousandths(&Quantity::Text(text.into())), expected, "{text}");
         }
     }
 

@@ -1,5 +1,5 @@
-//! What a worker reads of a Pod. Shapes only: what Rutter does not read of a pod it does not decode, and a pod whose
-//! members have wrong types is an error with the member's name, never a panic.
+//! The fields of a Pod that the node reads. Other fields are not decoded. A field of the wrong type is an error, never
+//! a panic.
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 #[serde(rename_all = "camelCase", default)]
 pub struct Pod {
     pub metadata: Metadata,
-    pub spec: Spec,
-    /// As it was last written to the log.
+    pub spec: PodSpec,
+    /// The stored status.
     pub status: Value,
 }
 
@@ -29,13 +29,13 @@ pub struct Metadata {
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Spec {
+pub struct PodSpec {
     pub node_name: String,
     pub containers: Vec<Container>,
     pub init_containers: Vec<Container>,
     /// Added to a pod that runs (`kubectl debug`): they run once, and the pod's phase and readiness do not depend on them.
     pub ephemeral_containers: Vec<Container>,
-    /// Of the pod itself: they go before those of its containers.
+    /// Pod-level resources, which take precedence over those of the containers.
     pub resources: Resources,
     pub volumes: Vec<Volume>,
     pub restart_policy: RestartPolicy,
@@ -55,7 +55,7 @@ pub struct Spec {
     pub dns_policy: String,
     pub dns_config: DnsConfig,
     pub host_aliases: Vec<HostAlias>,
-    pub security_context: PodSecurity,
+    pub security_context: PodSecurityContext,
     pub service_account_name: String,
     pub host_users: Option<bool>,
     pub runtime_class_name: String,
@@ -109,7 +109,7 @@ pub struct HostAlias {
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct PodSecurity {
+pub struct PodSecurityContext {
     pub run_as_user: Option<u32>,
     pub run_as_group: Option<u32>,
     pub run_as_non_root: Option<bool>,
@@ -123,7 +123,7 @@ pub struct PodSecurity {
     pub se_linux_options: Option<Value>,
 }
 
-/// Of seccomp or AppArmor.
+/// A seccomp or AppArmor profile.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SecurityProfile {
@@ -143,7 +143,7 @@ pub struct Container {
     pub working_dir: String,
     pub env: Vec<EnvVar>,
     pub env_from: Vec<EnvFrom>,
-    pub ports: Vec<Port>,
+    pub ports: Vec<ContainerPort>,
     pub resources: Resources,
     pub volume_mounts: Vec<VolumeMount>,
     pub volume_devices: Vec<VolumeDevice>,
@@ -152,7 +152,7 @@ pub struct Container {
     pub startup_probe: Option<Probe>,
     pub lifecycle: Lifecycle,
     pub image_pull_policy: String,
-    pub security_context: Security,
+    pub security_context: SecurityContext,
     pub termination_message_path: Option<String>,
     pub termination_message_policy: String,
     pub stdin: bool,
@@ -166,7 +166,7 @@ pub struct Container {
     pub target_container_name: String,
 }
 
-/// What a change of one resource asks of a running container.
+/// Whether a container restarts when one of its resources is resized.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ResizePolicy {
@@ -192,7 +192,7 @@ pub struct ExitCodes {
 
 impl ExitCodes {
     #[must_use]
-    pub fn hold(&self, code: i32) -> bool {
+    pub fn matches(&self, code: i32) -> bool {
         match self.operator.as_str() {
             "In" => self.values.contains(&code),
             "NotIn" => !self.values.contains(&code),
@@ -203,7 +203,7 @@ impl ExitCodes {
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Port {
+pub struct ContainerPort {
     pub name: String,
     pub container_port: u16,
     pub host_port: u16,
@@ -217,15 +217,15 @@ pub struct Port {
 #[serde(rename_all = "camelCase", default)]
 pub struct Resources {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub requests: BTreeMap<String, Amount>,
+    pub requests: BTreeMap<String, Quantity>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub limits: BTreeMap<String, Amount>,
+    pub limits: BTreeMap<String, Quantity>,
 }
 
 /// A quantity as written: a string, or a bare number.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Amount {
+pub enum Quantity {
     Text(String),
     Number(serde_json::Number),
 }
@@ -252,7 +252,7 @@ pub struct VolumeDevice {
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Security {
+pub struct SecurityContext {
     pub run_as_user: Option<u32>,
     pub run_as_group: Option<u32>,
     pub run_as_non_root: Option<bool>,
@@ -277,22 +277,22 @@ pub struct Capabilities {
 pub struct Lifecycle {
     pub post_start: Option<Handler>,
     pub pre_stop: Option<Handler>,
-    /// Replaces the image's.
+    /// Overrides the image's stop signal.
     pub stop_signal: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Handler {
-    pub exec: Option<Exec>,
+    pub exec: Option<ExecAction>,
     pub http_get: Option<HttpGet>,
     pub tcp_socket: Option<TcpSocket>,
-    pub sleep: Option<Sleep>,
+    pub sleep: Option<SleepAction>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub struct Sleep {
+pub struct SleepAction {
     pub seconds: u64,
 }
 
@@ -301,7 +301,7 @@ pub struct Sleep {
 pub struct Probe {
     #[serde(flatten)]
     pub handler: Handler,
-    pub grpc: Option<Grpc>,
+    pub grpc: Option<GrpcAction>,
     pub initial_delay_seconds: u64,
     pub timeout_seconds: Option<u64>,
     pub period_seconds: Option<u64>,
@@ -313,14 +313,14 @@ pub struct Probe {
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub struct Grpc {
+pub struct GrpcAction {
     pub port: u16,
     pub service: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub struct Exec {
+pub struct ExecAction {
     pub command: Vec<String>,
 }
 
@@ -356,7 +356,7 @@ impl Default for PortName {
 }
 
 impl PortName {
-    /// The port it means in `container`.
+    /// The port number in `container`.
     #[must_use]
     pub fn resolve(&self, container: &Container) -> Option<u16> {
         match self {
@@ -399,7 +399,7 @@ pub struct FieldRef {
 pub struct ResourceFieldRef {
     pub container_name: String,
     pub resource: String,
-    pub divisor: Option<Amount>,
+    pub divisor: Option<Quantity>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -424,10 +424,10 @@ pub struct Volume {
     pub name: String,
     pub empty_dir: Option<EmptyDir>,
     pub host_path: Option<HostPath>,
-    pub config_map: Option<Source>,
-    pub secret: Option<Source>,
+    pub config_map: Option<FileSource>,
+    pub secret: Option<FileSource>,
     #[serde(rename = "downwardAPI")]
-    pub downward_api: Option<Source>,
+    pub downward_api: Option<FileSource>,
     pub projected: Option<Projected>,
     pub image: Option<ImageSource>,
     /// Sources that this node does not know, by their names.
@@ -446,7 +446,7 @@ pub struct ImageSource {
 #[serde(rename_all = "camelCase", default)]
 pub struct EmptyDir {
     pub medium: String,
-    pub size_limit: Option<Amount>,
+    pub size_limit: Option<Quantity>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -460,17 +460,17 @@ pub struct HostPath {
 /// A config map, a secret (`secretName` at the top, `name` in a projection) or downward API items.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Source {
+pub struct FileSource {
     pub name: String,
     pub secret_name: String,
-    pub items: Vec<Item>,
+    pub items: Vec<FileItem>,
     pub default_mode: Option<u32>,
     pub optional: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Item {
+pub struct FileItem {
     pub key: String,
     pub path: String,
     pub mode: Option<u32>,
@@ -488,10 +488,10 @@ pub struct Projected {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Projection {
-    pub config_map: Option<Source>,
-    pub secret: Option<Source>,
+    pub config_map: Option<FileSource>,
+    pub secret: Option<FileSource>,
     #[serde(rename = "downwardAPI")]
-    pub downward_api: Option<Source>,
+    pub downward_api: Option<FileSource>,
     pub service_account_token: Option<TokenSource>,
     /// Sources that this node does not know, by their names.
     #[serde(flatten)]
@@ -506,12 +506,12 @@ pub struct TokenSource {
     pub expiration_seconds: Option<u64>,
 }
 
-impl Spec {
-    /// Gives the containers the resources that they have in `held`.
-    pub fn keep_resources(&mut self, held: &Self) {
+impl PodSpec {
+    /// Copies the containers' resources from `current`.
+    pub fn keep_resources(&mut self, current: &Self) {
         for container in self.containers.iter_mut().chain(&mut self.init_containers) {
-            if let Some(held) = held.all_containers().find(|held| held.name == container.name) {
-                container.resources.clone_from(&held.resources);
+            if let Some(current) = current.all_containers().find(|current| current.name == container.name) {
+                container.resources.clone_from(&current.resources);
             }
         }
     }
@@ -523,14 +523,14 @@ impl Spec {
 }
 
 impl Pod {
-    /// Reads a pod.
+    /// Parses a Pod.
     ///
     /// # Errors
-    /// In words, with the place, if a member has a type that a Pod does not have there.
+    /// If a field has the wrong type, a name is invalid, or the pod has no containers.
     pub fn read(object: &Value) -> Result<Self, String> {
         let mut object = object.clone();
         strip_nulls(&mut object);
-        let pod: Self = serde_json::from_value(object).map_err(|why| format!("the pod cannot be read: {why}"))?;
+        let pod: Self = serde_json::from_value(object).map_err(|error| format!("the pod cannot be read: {error}"))?;
         if pod.metadata.uid.is_empty() || pod.metadata.name.is_empty() {
             return Err("the pod has no name or no uid".into());
         }
@@ -545,14 +545,14 @@ impl Pod {
         let mut names = std::collections::BTreeSet::new();
         for container in pod.spec.all_containers() {
             if !safe(&container.name) {
-                return Err(format!("{:?} is no name for a container", container.name));
+                return Err(format!("invalid container name {:?}", container.name));
             }
             if !names.insert(&container.name) {
                 return Err(format!("two containers are named {}", container.name));
             }
         }
         if let Some(volume) = pod.spec.volumes.iter().find(|volume| !safe(&volume.name)) {
-            return Err(format!("{:?} is no name for a volume", volume.name));
+            return Err(format!("invalid volume name {:?}", volume.name));
         }
         if pod.spec.containers.is_empty() {
             return Err("the pod has no containers".into());
@@ -565,7 +565,7 @@ impl Pod {
         self.spec.all_containers().find(|container| container.name == name)
     }
 
-    /// Seconds from the request to end to the kill.
+    /// The termination grace period in seconds.
     #[must_use]
     pub fn grace_seconds(&self) -> u64 {
         self.metadata
@@ -576,14 +576,14 @@ impl Pod {
 }
 
 impl Container {
-    /// Of an init container: it goes on running beside the others.
+    /// Whether this init container keeps running alongside the main containers.
     #[must_use]
-    pub fn sidecar(&self) -> bool {
+    pub fn is_sidecar(&self) -> bool {
         self.restart_policy == Some(RestartPolicy::Always)
     }
 }
 
-/// JSON clients write `null` for "absent"; to the reader they are the same.
+/// Removes null fields, which JSON clients write for absent ones.
 fn strip_nulls(value: &mut Value) {
     match value {
         Value::Object(members) => {
@@ -607,14 +607,14 @@ mod tests {
             (json!({"metadata": {"name": "p"}}), "no uid"),
             (json!({"metadata": meta}), "no containers"),
             (json!({"metadata": meta, "spec": {"containers": "x"}}), "cannot be read"),
-            (json!({"metadata": meta, "spec": {"containers": [{"name": "../x"}]}}), "no name for a container"),
+            (json!({"metadata": meta, "spec": {"containers": [{"name": "../x"}]}}), "invalid container name"),
             (json!({"metadata": meta, "spec": {"containers": [{"name": "a"}, {"name": "a"}]}}), "two containers"),
             (json!({"metadata": {"name": "p", "namespace": "d", "uid": "../../etc"}}), "file name"),
             (json!({"metadata": meta, "spec": {"restartPolicy": "Perhaps", "containers": []}}), "Perhaps"),
         ];
         for (pod, words) in table {
-            let why = Pod::read(&pod).expect_err("an odd pod");
-            assert!(why.contains(words), "{why} / {words}");
+            let error = Pod::read(&pod).expect_err("an odd pod");
+            assert!(error.contains(words), "{error} / {words}");
         }
     }
 

@@ -1,28 +1,28 @@
-//! Whether a pod takes more of the node's disk than it may: `emptyDir.sizeLimit` and limits of `ephemeral-storage`, by the rules and in the
-//! words of a kubelet (pkg/kubelet/eviction). Pure.
+//! Checks a pod's disk usage against `emptyDir.sizeLimit` and `ephemeral-storage` limits, with the kubelet's rules and
+//! messages (`pkg/kubelet/eviction`). Pure.
 use super::resources::thousandths;
-use super::spec::{Amount, Container, Pod};
+use super::spec::{Container, Pod, Quantity};
 use std::collections::BTreeMap;
 
 const RESOURCE: &str = "ephemeral-storage";
 
-/// Bytes that a pod has on the disk.
+/// A pod's disk usage in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Used {
+pub struct DiskUsage {
     pub volumes: BTreeMap<String, u64>,
-    /// What each container wrote into its root, and its logs.
+    /// The writable layer and the logs of each container.
     pub containers: BTreeMap<String, u64>,
 }
 
-/// Whether there is anything to measure.
+/// Whether the pod has a storage limit.
 #[must_use]
-pub fn limited(pod: &Pod) -> bool {
+pub fn has_limit(pod: &Pod) -> bool {
     sizes(pod).next().is_some() || containers(pod).any(|container| limit(container).is_some())
 }
 
-/// Why the pod is to be evicted, if it is.
+/// The eviction message if the pod exceeds a limit.
 #[must_use]
-pub fn excess(pod: &Pod, used: &Used) -> Option<String> {
+pub fn exceeded_limit(pod: &Pod, used: &DiskUsage) -> Option<String> {
     for (name, amount, limit) in sizes(pod) {
         if used.volumes.get(name).is_some_and(|used| *used > limit) {
             return Some(format!("Usage of EmptyDir volume \"{name}\" exceeds the limit \"{}\". ", text(amount)));
@@ -32,7 +32,7 @@ pub fn excess(pod: &Pod, used: &Used) -> Option<String> {
     let (whole, most) =
         (used.volumes.values().chain(used.containers.values()).sum::<u64>(), limits.iter().sum::<u64>());
     if !limits.is_empty() && whole > most {
-        let most = binary(most);
+        let most = format_bytes(most);
         return Some(format!("Pod ephemeral local storage usage exceeds the total limit of containers {most}. "));
     }
     containers(pod).find_map(|container| {
@@ -44,13 +44,13 @@ pub fn excess(pod: &Pod, used: &Used) -> Option<String> {
     })
 }
 
-/// The containers that run beside one another: init containers have ended by then, and count no more.
+/// Main containers and sidecars. Other init containers have exited and do not count.
 fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
-    pod.spec.containers.iter().chain(pod.spec.init_containers.iter().filter(|container| container.sidecar()))
+    pod.spec.containers.iter().chain(pod.spec.init_containers.iter().filter(|container| container.is_sidecar()))
 }
 
-/// Volumes on the disk that have a limit: a file system in memory keeps to its own.
-fn sizes(pod: &Pod) -> impl Iterator<Item = (&str, &Amount, u64)> {
+/// Disk-backed volumes with a limit. A tmpfs enforces its own limit.
+fn sizes(pod: &Pod) -> impl Iterator<Item = (&str, &Quantity, u64)> {
     pod.spec.volumes.iter().filter_map(|volume| {
         let empty = volume.empty_dir.as_ref().filter(|empty| empty.medium.is_empty())?;
         let amount = empty.size_limit.as_ref()?;
@@ -62,19 +62,19 @@ fn limit(container: &Container) -> Option<u64> {
     container.resources.limits.get(RESOURCE).and_then(bytes)
 }
 
-fn bytes(amount: &Amount) -> Option<u64> {
+fn bytes(amount: &Quantity) -> Option<u64> {
     u64::try_from(thousandths(amount)? / 1_000).ok()
 }
 
-fn text(amount: &Amount) -> String {
+fn text(amount: &Quantity) -> String {
     match amount {
-        Amount::Text(text) => text.clone(),
-        Amount::Number(number) => number.to_string(),
+        Quantity::Text(text) => text.clone(),
+        Quantity::Number(number) => number.to_string(),
     }
 }
 
-/// In the largest unit that gives a whole number, as Kubernetes writes quantities.
-fn binary(bytes: u64) -> String {
+/// Formats bytes in the largest unit that gives a whole number, as Kubernetes does.
+fn format_bytes(bytes: u64) -> String {
     let units = [("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)];
     let fits = units.iter().find(|(_, power)| bytes > 0 && bytes % (1 << power) == 0);
     fits.map_or_else(|| bytes.to_string(), |(unit, power)| format!("{}{unit}", bytes >> power))
@@ -86,7 +86,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_pod_over_one_of_its_limits_is_told_in_the_kubelets_words() {
+    fn exceeded_limits_have_the_kubelets_messages() {
         let container = |name: &str, limit: &str| json!({"name": name, "resources": {"limits": {RESOURCE: limit}}});
         let pod = |containers: serde_json::Value| {
             let volumes = json!([{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}, {"name": "w", "emptyDir": {}},
@@ -94,13 +94,13 @@ mod tests {
             let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"containers": containers, "volumes": volumes}});
             Pod::read(&pod).expect("a pod")
         };
-        let used = |volumes: [u64; 3], containers: [u64; 2]| Used {
+        let used = |volumes: [u64; 3], containers: [u64; 2]| DiskUsage {
             volumes: ["v", "w", "m"].map(str::to_owned).into_iter().zip(volumes.map(|mib| mib << 20)).collect(),
             containers: ["a", "b"].map(str::to_owned).into_iter().zip(containers.map(|mib| mib << 20)).collect(),
         };
         let two = pod(json!([container("a", "4Mi"), container("b", "4Mi")]));
         let free = pod(json!([{"name": "a"}]));
-        assert!(limited(&two) && limited(&free));
+        assert!(has_limit(&two) && has_limit(&free));
         let table = [
             (&two, used([1, 2, 0], [4, 1]), None),
             (&two, used([2, 0, 0], [0, 0]), Some("Usage of EmptyDir volume \"v\" exceeds the limit \"1Mi\". ")),
@@ -113,7 +113,7 @@ mod tests {
             (&free, used([0, 99, 99], [99, 99]), None),
         ];
         for (pod, used, words) in table {
-            assert_eq!(excess(pod, &used).as_deref(), words, "{used:?}");
+            assert_eq!(exceeded_limit(pod, &used).as_deref(), words, "{used:?}");
         }
     }
 }

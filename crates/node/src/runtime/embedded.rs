@@ -178,7 +178,7 @@ impl Embedded {
     fn follow(&self, id: &str, spec: &SandboxSpec) {
         let (dir, uid, changed) = (self.place(id), spec.uid.clone(), self.changed.clone());
         let (id, cgroup, engine) = (id.to_owned(), spec.cgroup.clone(), self.engine);
-        rt::spawn("shim-events", async move {
+        rt::spawn_may_block("shim-events", async move {
             let listen = async {
                 let stream = protocol::connect(&dir)?;
                 stream.set_nonblocking(true)?;

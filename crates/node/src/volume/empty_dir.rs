@@ -2,7 +2,7 @@
 //! a container made of it, modes included, is the container's.
 use super::mount;
 use crate::pod::resources::thousandths;
-use crate::pod::spec::{Amount, EmptyDir};
+use crate::pod::spec::{EmptyDir, Quantity};
 use std::io;
 use std::path::Path;
 
@@ -25,7 +25,7 @@ pub(super) fn make(place: &Path, empty: &EmptyDir, group: Option<u32>) -> Result
     }
 }
 
-fn bytes(limit: &Amount) -> Result<u64, String> {
+fn bytes(limit: &Quantity) -> Result<u64, String> {
     let bytes = thousandths(limit).and_then(|limit| u64::try_from(limit / 1_000).ok());
     bytes.ok_or_else(|| "sizeLimit is no quantity of bytes".into())
 }

@@ -1,5 +1,6 @@
 //! The twin of a worker's machine: images, sandboxes, containers with programs that run, end and crash by the seed. It outlives the
 //! agent's process, as shims do, and dies with the machine's power. It decides nothing: it does what the agent asks, or fails to.
+use super::host_faults::HostFaults;
 use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::random::Stream;
@@ -61,6 +62,7 @@ pub(crate) struct MachineState {
     made: u64,
     changed: Option<UnboundedSender<String>>,
     lives: Vec<Life>,
+    faults: HostFaults,
 }
 
 struct Sandbox {
@@ -96,7 +98,12 @@ impl Machine {
             made: 0,
             changed: None,
             lives: Vec::new(),
+            faults: HostFaults::default(),
         })))
+    }
+
+    pub(crate) fn faults(&self) -> HostFaults {
+        self.lock().faults.clone()
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, MachineState> {

@@ -1,5 +1,6 @@
 //! The twin of `node::runtime::Runtime`: a machine's containers, asked by one life of an agent. What was begun when the agent dies is
 //! half done, done or not done, as with a real one.
+use super::host_faults::HostCall;
 use crate::adapters::machine::Machine;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
@@ -63,6 +64,7 @@ impl SimulatedRuntime {
 
     async fn pull_image(&self, name: &str) -> Result<ImageInfo, RuntimeError> {
         let _pull = self.machine.lock().pull.clone();
+        self.machine.faults().wait(HostCall::Pull(name.into())).await;
         let (takes, fails) = self.machine.fate(|temper| temper.pull_millis);
         rt::sleep(takes).await;
         if fails {
@@ -108,7 +110,10 @@ impl Runtime for SimulatedRuntime {
     }
 
     fn images(&self) -> Answer<'_, Vec<ImageInfo>> {
-        Box::pin(async move { Ok(self.machine.lock().images.iter().map(|name| info(name)).collect()) })
+        Box::pin(async move {
+            self.machine.faults().wait(HostCall::List).await;
+            Ok(self.machine.lock().images.iter().map(|name| info(name)).collect())
+        })
     }
 
     fn pull<'a>(&'a self, name: &'a str, _: Option<Credentials>) -> Answer<'a, ImageInfo> {
@@ -176,7 +181,11 @@ impl Runtime for SimulatedRuntime {
     }
 
     fn list<'a>(&'a self, uid: Option<&'a str>) -> Answer<'a, Vec<SandboxView>> {
-        Box::pin(async move { Ok(self.machine.views(uid)) })
+        Box::pin(async move {
+            let views = self.machine.views(uid);
+            self.machine.faults().delay_listing(uid).await;
+            Ok(views)
+        })
     }
 
     fn exec<'a>(&'a self, container: &'a str, _: ExecSpec) -> Answer<'a, BoxDuplex> {

@@ -1,7 +1,9 @@
 //! The twin of `node::volume::Volumes`: which pods have volumes, and nothing in them. It outlives the agent's process.
+use super::host_faults::{HostCall, HostFaults};
+use futures::future::BoxFuture;
 use node::pod::env::Sources;
 use node::pod::spec::{Container, Pod};
-use node::pod::storage::Used;
+use node::pod::storage::DiskUsage;
 use node::runtime::Mount;
 use node::volume::Volumes;
 use std::collections::BTreeSet;
@@ -10,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Cloning it clones the handle.
 #[derive(Clone, Default)]
-pub struct SimulatedVolumes(Arc<Mutex<Shelf>>);
+pub struct SimulatedVolumes(Arc<Mutex<Shelf>>, HostFaults);
 
 #[derive(Default)]
 struct Shelf {
@@ -20,6 +22,11 @@ struct Shelf {
 }
 
 impl SimulatedVolumes {
+    /// A handle to the same volumes whose mounts hang as `faults` says.
+    pub(crate) fn with_faults(&self, faults: HostFaults) -> Self {
+        Self(self.0.clone(), faults)
+    }
+
     fn lock(&self) -> MutexGuard<'_, Shelf> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -40,16 +47,19 @@ impl SimulatedVolumes {
 }
 
 impl Volumes for SimulatedVolumes {
-    fn make(&self, pod: &Pod, sources: &Sources) -> Result<(), String> {
-        for volume in &pod.spec.volumes {
-            // What files are made of must be there, as on a real disk.
-            node::pod::volume_files::make(pod, volume, sources)?;
-        }
-        if !pod.spec.volumes.is_empty() {
-            self.works()?;
-            self.lock().uids.insert(pod.metadata.uid.clone());
-        }
-        Ok(())
+    fn set_up<'a>(&'a self, pod: &'a Pod, sources: &'a Sources) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            self.1.wait(HostCall::Mount(pod.metadata.name.clone())).await;
+            for volume in &pod.spec.volumes {
+                // What files are made of must be there, as on a real disk.
+                node::pod::volume_files::render(pod, volume, sources)?;
+            }
+            if !pod.spec.volumes.is_empty() {
+                self.works()?;
+                self.lock().uids.insert(pod.metadata.uid.clone());
+            }
+            Ok(())
+        })
     }
 
     fn mounts(&self, pod: &Pod, container: &Container, _: &[(String, String)]) -> Result<Vec<Mount>, String> {
@@ -75,8 +85,8 @@ impl Volumes for SimulatedVolumes {
         self.lock().uids.iter().cloned().collect()
     }
 
-    fn used(&self, _: &Pod, _: &Path) -> Used {
-        Used::default()
+    fn used(&self, _: &Pod, _: &Path) -> DiskUsage {
+        DiskUsage::default()
     }
 
     fn remove_logs(&self, _: &Path) -> Result<(), String> {

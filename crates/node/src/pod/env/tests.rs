@@ -1,8 +1,8 @@
-//! Tables over the environment. They touch nothing outside the function.
+//! Table tests of container environments.
 use super::*;
 use serde_json::json;
 
-fn made(spec: Value, container: Value) -> Result<Vec<(String, String)>, String> {
+fn variables(spec: Value, container: Value) -> Result<Vec<(String, String)>, String> {
     let mut pod =
         json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": {"app": "x"}}, "spec": spec});
     pod["spec"]["containers"] = json!([container]);
@@ -20,7 +20,7 @@ fn made(spec: Value, container: Value) -> Result<Vec<(String, String)>, String> 
         memory_bytes: 1 << 30,
         ..Sources::default()
     };
-    make(&pod, &pod.spec.containers[0], &sources)
+    resolve(&pod, &pod.spec.containers[0], &sources)
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn every_reference() {
         {"name": "L", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['app']"}}},
         {"name": "CPU", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}},
         {"name": "MEM", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}}}]);
-    let all: BTreeMap<_, _> = made(
+    let all: BTreeMap<_, _> = variables(
         json!({}),
         json!({"name": "c", "env": env, "envFrom": [{"prefix": "P_", "configMapRef": {"name": "m"}}],
         "resources": {"limits": {"memory": "100M"}}}),
@@ -64,7 +64,7 @@ fn every_reference() {
 }
 
 #[test]
-fn what_is_missing_is_said() {
+fn missing_sources_are_errors() {
     let table = [
         (
             json!([{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "none", "key": "a"}}}]),
@@ -78,14 +78,14 @@ fn what_is_missing_is_said() {
         (json!([{"name": "A", "valueFrom": {}}]), "names no source"),
     ];
     for (env, words) in table {
-        let why = made(json!({}), json!({"name": "c", "env": env})).expect_err("missing");
-        assert!(why.contains(words), "{why}");
+        let error = variables(json!({}), json!({"name": "c", "env": env})).expect_err("missing");
+        assert!(error.contains(words), "{error}");
     }
 }
 
 #[test]
 fn later_variables_win_and_links_can_be_refused() {
-    let all = made(
+    let all = variables(
         json!({"enableServiceLinks": false}),
         json!({"name": "c", "env": [{"name": "A", "value": "1"}, {"name": "A", "value": "$(A)2"}]}),
     );

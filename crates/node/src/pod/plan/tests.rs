@@ -1,6 +1,6 @@
-//! Tables over the plan: desired, observed and time in, actions out.
+//! Table tests of the plan.
 use super::*;
-use crate::pod::observed::{Exit, Failure, Sandbox};
+use crate::pod::observed::{Exit, Failure, ObservedSandbox};
 use serde_json::{Value, json};
 
 fn pod(spec: Value) -> Pod {
@@ -12,11 +12,11 @@ fn one() -> Pod {
 }
 
 fn up() -> Observed {
-    let sandbox = Sandbox { id: "s".into(), attempt: 0, ready: true, ips: vec!["10.0.0.2".into()], created: 0 };
+    let sandbox = ObservedSandbox { id: "s".into(), attempt: 0, ready: true, ips: vec!["10.0.0.2".into()], created: 0 };
     Observed { sandbox: Some(sandbox), volumes_ready: true, ..Observed::default() }
 }
 
-fn attempt(name: &str, number: u32, level: u32, state: State) -> ContainerRun {
+fn attempt(name: &str, number: u32, level: u32, state: ContainerState) -> ContainerRun {
     ContainerRun {
         id: format!("{name}{number}"),
         sandbox: "s".into(),
@@ -30,14 +30,21 @@ fn attempt(name: &str, number: u32, level: u32, state: State) -> ContainerRun {
     }
 }
 
-fn exited(code: i32, finished: u64) -> State {
-    State::Exited(Exit { code, signal: 0, reason: "Error".into(), message: String::new(), started: 0, finished })
+fn exited(code: i32, finished: u64) -> ContainerState {
+    ContainerState::Exited(Exit {
+        code,
+        signal: 0,
+        reason: "Error".into(),
+        message: String::new(),
+        started: 0,
+        finished,
+    })
 }
 
-fn with(mut seen: Observed, name: &str, attempts: Vec<ContainerRun>) -> Observed {
-    seen.images.insert(name.into(), Image::Here { id: "i@x".into() });
-    seen.containers.insert(name.into(), attempts);
-    seen
+fn with(mut observed: Observed, name: &str, attempts: Vec<ContainerRun>) -> Observed {
+    observed.images.insert(name.into(), ImageState::Present { id: "i@x".into() });
+    observed.containers.insert(name.into(), attempts);
+    observed
 }
 
 fn start(name: &str, attempt: u32, level: u32) -> Action {
@@ -47,18 +54,18 @@ fn start(name: &str, attempt: u32, level: u32) -> Action {
 #[test]
 fn a_pod_comes_up_step_by_step() {
     let pod = one();
-    let mut seen = Observed::default();
-    assert_eq!(plan(&pod, &seen, 0).actions, [Action::Volumes]);
-    seen.busy.insert("volumes".into());
-    assert_eq!(plan(&pod, &seen, 0), Plan::default());
-    seen = Observed { volumes_ready: true, ..Observed::default() };
-    assert_eq!(plan(&pod, &seen, 0).actions, [Action::RunSandbox { attempt: 0 }]);
-    seen = up();
-    assert_eq!(plan(&pod, &seen, 0).actions, [Action::Image { container: "a".into() }]);
-    seen.images.insert("a".into(), Image::Here { id: "x".into() });
-    assert_eq!(plan(&pod, &seen, 0).actions, [start("a", 0, 0)]);
-    seen = with(up(), "a", vec![attempt("a", 0, 0, State::Running { since: 0 })]);
-    assert_eq!(plan(&pod, &seen, 0), Plan::default());
+    let mut observed = Observed::default();
+    assert_eq!(plan(&pod, &observed, 0).actions, [Action::Volumes]);
+    observed.busy.insert("volumes".into());
+    assert_eq!(plan(&pod, &observed, 0), Plan::default());
+    observed = Observed { volumes_ready: true, ..Observed::default() };
+    assert_eq!(plan(&pod, &observed, 0).actions, [Action::RunSandbox { attempt: 0 }]);
+    observed = up();
+    assert_eq!(plan(&pod, &observed, 0).actions, [Action::Image { container: "a".into() }]);
+    observed.images.insert("a".into(), ImageState::Present { id: "x".into() });
+    assert_eq!(plan(&pod, &observed, 0).actions, [start("a", 0, 0)]);
+    observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    assert_eq!(plan(&pod, &observed, 0), Plan::default());
 }
 
 #[test]
@@ -72,15 +79,15 @@ fn restarts_follow_the_policy_and_the_back_off() {
         ("Never", 1, false),
     ] {
         let pod = pod(json!({"restartPolicy": policy, "containers": [{"name": "a"}]}));
-        let seen = with(up(), "a", vec![attempt("a", 1, 1, exited(code, 1_000))]);
-        let early = plan(&pod, &seen, 10_999);
-        let late = plan(&pod, &seen, 11_000);
+        let observed = with(up(), "a", vec![attempt("a", 1, 1, exited(code, 1_000))]);
+        let early = plan(&pod, &observed, 10_999);
+        let late = plan(&pod, &observed, 11_000);
         if restarts {
             assert_eq!(early, Plan { actions: vec![], wake_at: Some(11_000) }, "{policy} {code}");
             assert_eq!(late.actions, [start("a", 2, 2)], "{policy} {code}");
         } else {
             assert_eq!(late.actions, [Action::StopSandbox { id: "s".into() }], "{policy} {code}");
-            assert_eq!(course(&pod, &seen, 0), Course::Done { failed: code != 0 });
+            assert_eq!(stage(&pod, &observed, 0), Stage::Done { failed: code != 0 });
         }
     }
 }
@@ -90,31 +97,31 @@ fn init_containers_run_in_order_and_sidecars_beside() {
     let pod = pod(
         json!({"initContainers": [{"name": "x"}, {"name": "side", "restartPolicy": "Always"}, {"name": "y"}], "containers": [{"name": "a"}]}),
     );
-    let mut seen = up();
+    let mut observed = up();
     for name in ["x", "side", "y", "a"] {
-        seen.images.insert(name.into(), Image::Here { id: "i".into() });
+        observed.images.insert(name.into(), ImageState::Present { id: "i".into() });
     }
-    assert_eq!(plan(&pod, &seen, 0).actions, [start("x", 0, 0)]);
-    seen = with(seen, "x", vec![attempt("x", 0, 0, State::Running { since: 0 })]);
-    assert_eq!(plan(&pod, &seen, 0).actions, []);
-    seen = with(seen, "x", vec![attempt("x", 0, 0, exited(3, 5))]);
-    assert_eq!(plan(&pod, &seen, 5).actions, [start("x", 1, 1)]);
-    seen = with(seen, "x", vec![attempt("x", 1, 1, exited(0, 6))]);
-    assert_eq!(plan(&pod, &seen, 6).actions, [start("side", 0, 0)]);
-    seen = with(seen, "side", vec![attempt("side", 0, 0, State::Running { since: 7 })]);
-    assert_eq!(plan(&pod, &seen, 7).actions, [start("y", 0, 0)]);
-    seen = with(seen, "y", vec![attempt("y", 0, 0, exited(0, 8))]);
-    assert_eq!(plan(&pod, &seen, 8).actions, [start("a", 0, 0)]);
-    seen = with(seen, "a", vec![attempt("a", 0, 0, State::Running { since: 9 })]);
-    seen = with(seen, "side", vec![attempt("side", 0, 0, exited(1, 10))]);
-    assert_eq!(plan(&pod, &seen, 10).actions, [start("side", 1, 1)]);
+    assert_eq!(plan(&pod, &observed, 0).actions, [start("x", 0, 0)]);
+    observed = with(observed, "x", vec![attempt("x", 0, 0, ContainerState::Running { since: 0 })]);
+    assert_eq!(plan(&pod, &observed, 0).actions, []);
+    observed = with(observed, "x", vec![attempt("x", 0, 0, exited(3, 5))]);
+    assert_eq!(plan(&pod, &observed, 5).actions, [start("x", 1, 1)]);
+    observed = with(observed, "x", vec![attempt("x", 1, 1, exited(0, 6))]);
+    assert_eq!(plan(&pod, &observed, 6).actions, [start("side", 0, 0)]);
+    observed = with(observed, "side", vec![attempt("side", 0, 0, ContainerState::Running { since: 7 })]);
+    assert_eq!(plan(&pod, &observed, 7).actions, [start("y", 0, 0)]);
+    observed = with(observed, "y", vec![attempt("y", 0, 0, exited(0, 8))]);
+    assert_eq!(plan(&pod, &observed, 8).actions, [start("a", 0, 0)]);
+    observed = with(observed, "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 9 })]);
+    observed = with(observed, "side", vec![attempt("side", 0, 0, exited(1, 10))]);
+    assert_eq!(plan(&pod, &observed, 10).actions, [start("side", 1, 1)]);
 }
 
 #[test]
 fn a_failed_init_container_fails_a_pod_that_never_restarts() {
     let pod = pod(json!({"restartPolicy": "Never", "initContainers": [{"name": "x"}], "containers": [{"name": "a"}]}));
-    let seen = with(up(), "x", vec![attempt("x", 0, 0, exited(3, 5))]);
-    assert_eq!(course(&pod, &seen, 6), Course::Done { failed: true });
+    let observed = with(up(), "x", vec![attempt("x", 0, 0, exited(3, 5))]);
+    assert_eq!(stage(&pod, &observed, 6), Stage::Done { failed: true });
 }
 
 #[test]
@@ -122,39 +129,39 @@ fn deletion_stops_once_with_grace_then_takes_everything_away() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(5);
-    let mut seen = with(up(), "a", vec![attempt("a", 0, 0, State::Running { since: 0 })]);
-    let actions = plan(&pod, &seen, 100).actions;
+    let mut observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    let actions = plan(&pod, &observed, 100).actions;
     assert!(matches!(&actions[..], [Action::Stop { id, grace: 5_000, .. }] if id == "a0"), "{actions:?}");
-    seen.stopping.insert("a0".into(), 5_100);
-    assert_eq!(plan(&pod, &seen, 200).actions, []);
+    observed.stopping.insert("a0".into(), 5_100);
+    assert_eq!(plan(&pod, &observed, 200).actions, []);
     pod.metadata.deletion_grace_period_seconds = Some(0);
-    let actions = plan(&pod, &seen, 200).actions;
+    let actions = plan(&pod, &observed, 200).actions;
     assert!(
         matches!(&actions[..], [Action::Stop { grace: STOP_GRACE_MIN, .. }]),
-        "a shorter grace is heard: {actions:?}"
+        "a shorter grace period takes effect: {actions:?}"
     );
-    seen = with(up(), "a", vec![attempt("a", 0, 0, exited(143, 300))]);
-    assert_eq!(plan(&pod, &seen, 300).actions, [Action::StopSandbox { id: "s".into() }]);
-    seen.sandbox.as_mut().expect("there").ready = false;
-    assert_eq!(plan(&pod, &seen, 300).actions, [Action::StopSandbox { id: "s".into() }], "it holds its address");
-    seen.sandbox.as_mut().expect("there").ips.clear();
-    assert_eq!(plan(&pod, &seen, 300).actions, [Action::Remove]);
-    seen.busy.insert("remove".into());
-    assert_eq!(plan(&pod, &seen, 300).actions, []);
+    observed = with(up(), "a", vec![attempt("a", 0, 0, exited(143, 300))]);
+    assert_eq!(plan(&pod, &observed, 300).actions, [Action::StopSandbox { id: "s".into() }]);
+    observed.sandbox.as_mut().expect("there").ready = false;
+    assert_eq!(plan(&pod, &observed, 300).actions, [Action::StopSandbox { id: "s".into() }], "it holds its address");
+    observed.sandbox.as_mut().expect("there").ips.clear();
+    assert_eq!(plan(&pod, &observed, 300).actions, [Action::Remove]);
+    observed.busy.insert("remove".into());
+    assert_eq!(plan(&pod, &observed, 300).actions, []);
 }
 
 #[test]
 fn an_end_that_failed_waits_before_it_is_tried_again() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
-    let stopped = Observed { sandbox: Some(Sandbox { id: "s".into(), ..Sandbox::default() }), ..up() };
-    let runs = with(up(), "a", vec![attempt("a", 0, 0, State::Running { since: 0 })]);
-    for (mut seen, what) in [(stopped, "remove"), (up(), "end"), (runs, "stop/a0")] {
-        assert_eq!(plan(&pod, &seen, 1_000).actions.len(), 1, "{what}");
-        seen.fail(what, "FailedKillPod", "the disk does not answer".into(), 1_000);
-        let waits = plan(&pod, &seen, 1_001);
+    let stopped = Observed { sandbox: Some(ObservedSandbox { id: "s".into(), ..ObservedSandbox::default() }), ..up() };
+    let runs = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    for (mut observed, what) in [(stopped, "remove"), (up(), "end"), (runs, "stop/a0")] {
+        assert_eq!(plan(&pod, &observed, 1_000).actions.len(), 1, "{what}");
+        observed.fail(what, "FailedKillPod", "the disk does not answer".into(), 1_000);
+        let waits = plan(&pod, &observed, 1_001);
         assert_eq!((waits.actions.len(), waits.wake_at), (0, Some(2_000)), "{what}");
-        assert_eq!(plan(&pod, &seen, 2_000).actions.len(), 1, "{what}");
+        assert_eq!(plan(&pod, &observed, 2_000).actions.len(), 1, "{what}");
     }
 }
 
@@ -162,63 +169,63 @@ fn an_end_that_failed_waits_before_it_is_tried_again() {
 fn deletion_waits_for_what_is_being_started() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
-    let mut seen = up();
-    seen.busy.insert("start/a".into());
-    assert_eq!(plan(&pod, &seen, 0).actions, []);
+    let mut observed = up();
+    observed.busy.insert("start/a".into());
+    assert_eq!(plan(&pod, &observed, 0).actions, []);
 }
 
 #[test]
 fn what_failed_is_tried_again_later() {
     let pod = one();
-    let mut seen = up();
+    let mut observed = up();
     let failure = Failure { reason: "ErrImagePull".into(), message: "no".into(), at: 1_000, count: 2 };
-    seen.images.insert("a".into(), Image::Failed(failure));
-    assert_eq!(plan(&pod, &seen, 1_500), Plan { actions: vec![], wake_at: Some(3_000) });
-    assert_eq!(plan(&pod, &seen, 20_999), Plan { actions: vec![], wake_at: Some(21_000) });
-    assert_eq!(plan(&pod, &seen, 21_000).actions, [Action::Image { container: "a".into() }]);
-    seen.images.insert("a".into(), Image::Here { id: "x".into() });
-    seen.fail("container/a", "CreateContainerConfigError", "no map".into(), 1_000);
-    assert_eq!(plan(&pod, &seen, 1_500), Plan { actions: vec![], wake_at: Some(2_000) });
-    assert_eq!(plan(&pod, &seen, 2_000).actions, [start("a", 0, 0)]);
+    observed.images.insert("a".into(), ImageState::Failed(failure));
+    assert_eq!(plan(&pod, &observed, 1_500), Plan { actions: vec![], wake_at: Some(3_000) });
+    assert_eq!(plan(&pod, &observed, 20_999), Plan { actions: vec![], wake_at: Some(21_000) });
+    assert_eq!(plan(&pod, &observed, 21_000).actions, [Action::Image { container: "a".into() }]);
+    observed.images.insert("a".into(), ImageState::Present { id: "x".into() });
+    observed.fail("container/a", "CreateContainerConfigError", "no map".into(), 1_000);
+    assert_eq!(plan(&pod, &observed, 1_500), Plan { actions: vec![], wake_at: Some(2_000) });
+    assert_eq!(plan(&pod, &observed, 2_000).actions, [start("a", 0, 0)]);
 }
 
 #[test]
 fn a_lost_sandbox_is_made_again_and_containers_run_in_it() {
     let pod = one();
-    let mut seen = with(up(), "a", vec![attempt("a", 4, 4, exited(255, 10))]);
-    seen.sandbox.as_mut().expect("there").ready = false;
-    assert_eq!(plan(&pod, &seen, 1_000).actions, [Action::RunSandbox { attempt: 1 }]);
-    seen.sandbox = Some(Sandbox { id: "s2".into(), attempt: 1, ready: true, ips: vec![], created: 11 });
+    let mut observed = with(up(), "a", vec![attempt("a", 4, 4, exited(255, 10))]);
+    observed.sandbox.as_mut().expect("there").ready = false;
+    assert_eq!(plan(&pod, &observed, 1_000).actions, [Action::RunSandbox { attempt: 1 }]);
+    observed.sandbox = Some(ObservedSandbox { id: "s2".into(), attempt: 1, ready: true, ips: vec![], created: 11 });
     assert_eq!(
-        plan(&pod, &seen, 11).actions,
+        plan(&pod, &observed, 11).actions,
         [start("a", 5, 5)],
         "without a back-off: the machine failed, not the container"
     );
-    seen = with(seen, "a", vec![attempt("a", 5, 5, State::Running { since: 12 })]);
-    seen.empty_sandboxes = vec!["s".into()];
-    assert_eq!(plan(&pod, &seen, 12).actions, [Action::RemoveSandbox { id: "s".into() }]);
+    observed = with(observed, "a", vec![attempt("a", 5, 5, ContainerState::Running { since: 12 })]);
+    observed.empty_sandboxes = vec!["s".into()];
+    assert_eq!(plan(&pod, &observed, 12).actions, [Action::RemoveSandbox { id: "s".into() }]);
 }
 
 #[test]
 fn a_sick_container_is_stopped_and_an_old_attempt_discarded() {
     let pod =
         pod(json!({"containers": [{"name": "a", "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1}}]}));
-    let mut seen = with(
+    let mut observed = with(
         up(),
         "a",
         vec![
             attempt("a", 0, 0, exited(1, 1)),
             attempt("a", 1, 1, exited(1, 2)),
-            attempt("a", 2, 2, State::Running { since: 3 }),
+            attempt("a", 2, 2, ContainerState::Running { since: 3 }),
         ],
     );
-    let actions = plan(&pod, &seen, 3).actions;
-    assert_eq!(actions[0], Action::Probe { container: "a".into(), id: "a2".into(), kind: Kind::Liveness });
+    let actions = plan(&pod, &observed, 3).actions;
+    assert_eq!(actions[0], Action::Probe { container: "a".into(), id: "a2".into(), kind: ProbeKind::Liveness });
     assert_eq!(actions[1], Action::Discard { id: "a0".into() });
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
-    probe::record(&probe, &mut seen.probes_mut("a", "a2").liveness, false, "refused", 4);
+    probe::record(&probe, &mut observed.probes_mut("a", "a2").liveness, false, "refused", 4);
     assert!(
-        matches!(&plan(&pod, &seen, 5).actions[0], Action::Stop { id, why, .. } if id == "a2" && why.contains("refused"))
+        matches!(&plan(&pod, &observed, 5).actions[0], Action::Stop { id, reason, .. } if id == "a2" && reason.contains("refused"))
     );
 }
 
@@ -226,20 +233,20 @@ fn a_sick_container_is_stopped_and_an_old_attempt_discarded() {
 fn the_deadline_ends_a_pod() {
     let mut pod = pod(json!({"activeDeadlineSeconds": 5, "containers": [{"name": "a"}]}));
     pod.status = json!({"startTime": "1970-01-01T00:00:10Z"});
-    let seen = with(up(), "a", vec![attempt("a", 0, 0, State::Running { since: 10_000 })]);
-    assert_eq!(plan(&pod, &seen, 14_999), Plan { actions: vec![], wake_at: Some(15_000) });
-    assert!(matches!(plan(&pod, &seen, 15_000).actions[..], [Action::Stop { .. }]));
+    let observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 10_000 })]);
+    assert_eq!(plan(&pod, &observed, 14_999), Plan { actions: vec![], wake_at: Some(15_000) });
+    assert!(matches!(plan(&pod, &observed, 15_000).actions[..], [Action::Stop { .. }]));
 }
 
 #[test]
 fn sandboxes_that_are_lost_again_and_again_are_replaced_after_a_growing_pause() {
     let pod = one();
     for (attempt, wait) in [(0, 1_000), (1, 2_000), (3, 8_000), (20, 60_000)] {
-        let mut seen = up();
-        seen.sandbox = Some(Sandbox { id: "s".into(), attempt, ready: false, ips: vec![], created: 5_000 });
-        assert_eq!(plan(&pod, &seen, 5_000 + wait - 1), Plan { actions: vec![], wake_at: Some(5_000 + wait) });
-        assert_eq!(plan(&pod, &seen, 5_000 + wait).actions, [Action::RunSandbox { attempt: attempt + 1 }]);
-        assert_eq!(plan(&pod, &seen, 1).actions.len(), 1, "the clock was set back");
+        let mut observed = up();
+        observed.sandbox = Some(ObservedSandbox { id: "s".into(), attempt, ready: false, ips: vec![], created: 5_000 });
+        assert_eq!(plan(&pod, &observed, 5_000 + wait - 1), Plan { actions: vec![], wake_at: Some(5_000 + wait) });
+        assert_eq!(plan(&pod, &observed, 5_000 + wait).actions, [Action::RunSandbox { attempt: attempt + 1 }]);
+        assert_eq!(plan(&pod, &observed, 1).actions.len(), 1, "the clock was set back");
     }
 }
 
@@ -248,19 +255,19 @@ fn a_hook_that_uses_up_the_grace_period_still_leaves_time_between_the_signals() 
     let mut pod = pod(json!({"containers": [{"name": "a", "lifecycle": {"preStop": {"sleep": {"seconds": 9}}}}]}));
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(5);
-    let mut seen = with(up(), "a", vec![attempt("a", 0, 0, State::Running { since: 0 })]);
-    seen.ending = Some(100);
-    let first = plan(&pod, &seen, 100);
+    let mut observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    observed.terminating_since = Some(100);
+    let first = plan(&pod, &observed, 100);
     assert!(matches!(&first.actions[..], [Action::PreStop { grace: 5_000, .. }]), "{first:?}");
-    seen.pre_stops.insert("a0".into(), 5_100);
-    seen.busy.insert("hook/a0".into());
-    assert_eq!(plan(&pod, &seen, 5_099), Plan { actions: vec![], wake_at: Some(5_100) });
+    observed.pre_stops.insert("a0".into(), 5_100);
+    observed.busy.insert("hook/a0".into());
+    assert_eq!(plan(&pod, &observed, 5_099), Plan { actions: vec![], wake_at: Some(5_100) });
     let (container, id) = ("a".into(), "a0".into());
-    let stop = Action::Stop { container, id, grace: STOP_GRACE_MIN, why: String::new() };
-    assert_eq!(plan(&pod, &seen, 5_100).actions, [stop]);
-    seen.busy.clear();
-    let early = plan(&pod, &seen, 1_100).actions;
-    assert!(matches!(&early[..], [Action::Stop { grace: 4_000, .. }]), "what the hook leaves: {early:?}");
+    let stop = Action::Stop { container, id, grace: STOP_GRACE_MIN, reason: String::new() };
+    assert_eq!(plan(&pod, &observed, 5_100).actions, [stop]);
+    observed.busy.clear();
+    let early = plan(&pod, &observed, 1_100).actions;
+    assert!(matches!(&early[..], [Action::Stop { grace: 4_000, .. }]), "the rest of the grace period: {early:?}");
 }
 
 #[test]
@@ -271,39 +278,42 @@ fn sidecars_stop_last_and_in_reverse_order_within_one_grace_period() {
     );
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(10);
-    let mut seen = up();
-    seen.ending = Some(0);
+    let mut observed = up();
+    observed.terminating_since = Some(0);
     for name in ["x", "y", "a"] {
-        seen = with(seen, name, vec![attempt(name, 0, 0, State::Running { since: 0 })]);
+        observed = with(observed, name, vec![attempt(name, 0, 0, ContainerState::Running { since: 0 })]);
     }
-    let stopped = |seen: &Observed, now| -> Vec<(String, u64)> {
+    let stopped = |observed: &Observed, now| -> Vec<(String, u64)> {
         let stop = |action| match action {
             Action::Stop { container, grace, .. } => (container, grace),
             other => panic!("{other:?}"),
         };
-        plan(&pod, seen, now).actions.into_iter().map(stop).collect()
+        plan(&pod, observed, now).actions.into_iter().map(stop).collect()
     };
-    assert_eq!(stopped(&seen, 1_000), [("a".to_owned(), 9_000)]);
+    assert_eq!(stopped(&observed, 1_000), [("a".to_owned(), 9_000)]);
     let late = [("a", 2_000), ("x", 2_000), ("y", 2_000)].map(|(name, grace)| (name.to_owned(), grace));
-    assert_eq!(stopped(&seen, 10_000), late, "the grace period is over for all");
-    seen = with(seen, "a", vec![attempt("a", 0, 0, exited(0, 3_000))]);
-    assert_eq!(stopped(&seen, 3_000), [("y".to_owned(), 7_000)]);
-    seen = with(seen, "y", vec![attempt("y", 0, 0, exited(0, 4_000))]);
-    assert_eq!(stopped(&seen, 4_000), [("x".to_owned(), 6_000)]);
+    assert_eq!(stopped(&observed, 10_000), late, "the grace period is over for all");
+    observed = with(observed, "a", vec![attempt("a", 0, 0, exited(0, 3_000))]);
+    assert_eq!(stopped(&observed, 3_000), [("y".to_owned(), 7_000)]);
+    observed = with(observed, "y", vec![attempt("y", 0, 0, exited(0, 4_000))]);
+    assert_eq!(stopped(&observed, 4_000), [("x".to_owned(), 6_000)]);
 }
 
 #[test]
 fn a_probe_has_its_own_grace_period_and_readiness_is_asked_until_the_end() {
     let mut pod = pod(json!({"containers": [{"name": "a", "readinessProbe": {"tcpSocket": {"port": 1}},
         "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1, "terminationGracePeriodSeconds": 3}}]}));
-    let mut seen = with(up(), "a", vec![attempt("a", 0, 0, State::Running { since: 0 })]);
+    let mut observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
-    probe::record(&probe, &mut seen.probes_mut("a", "a0").liveness, false, "refused", 0);
-    let readiness = Action::Probe { container: "a".into(), id: "a0".into(), kind: Kind::Readiness };
-    let sick = plan(&pod, &seen, 20_000).actions;
-    assert!(matches!(&sick[..], [ask, Action::Stop { grace: 3_000, .. }] if *ask == readiness), "{sick:?}");
+    probe::record(&probe, &mut observed.probes_mut("a", "a0").liveness, false, "refused", 0);
+    let readiness = Action::Probe { container: "a".into(), id: "a0".into(), kind: ProbeKind::Readiness };
+    let failed_probe = plan(&pod, &observed, 20_000).actions;
+    assert!(
+        matches!(&failed_probe[..], [ask, Action::Stop { grace: 3_000, .. }] if *ask == readiness),
+        "{failed_probe:?}"
+    );
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
-    let ending = plan(&pod, &seen, 20_000).actions;
+    let ending = plan(&pod, &observed, 20_000).actions;
     assert!(matches!(&ending[..], [ask, Action::Stop { grace: 30_000, .. }] if *ask == readiness), "{ending:?}");
 }
 
@@ -311,9 +321,9 @@ fn a_probe_has_its_own_grace_period_and_readiness_is_asked_until_the_end() {
 fn work_that_ended_before_the_deadline_counts() {
     let mut pod = pod(json!({"activeDeadlineSeconds": 5, "restartPolicy": "Never", "containers": [{"name": "a"}]}));
     pod.status = json!({"startTime": "1970-01-01T00:00:10Z"});
-    for (finished, expected) in [(14_999, Course::Done { failed: false }), (15_000, Course::Late)] {
-        let seen = with(up(), "a", vec![attempt("a", 0, 0, exited(0, finished))]);
-        assert_eq!(course(&pod, &seen, 16_000), expected, "{finished}");
+    for (finished, expected) in [(14_999, Stage::Done { failed: false }), (15_000, Stage::DeadlineExceeded)] {
+        let observed = with(up(), "a", vec![attempt("a", 0, 0, exited(0, finished))]);
+        assert_eq!(stage(&pod, &observed, 16_000), expected, "{finished}");
     }
 }
 
@@ -321,17 +331,17 @@ fn work_that_ended_before_the_deadline_counts() {
 fn an_ephemeral_container_runs_once_and_does_not_count() {
     let pod = pod(json!({"restartPolicy": "Never", "initContainers": [{"name": "x"}], "containers": [{"name": "a"}],
         "ephemeralContainers": [{"name": "debug"}]}));
-    let mut seen = with(up(), "x", vec![attempt("x", 0, 0, State::Running { since: 0 })]);
-    seen.images.insert("debug".into(), Image::Here { id: "i".into() });
-    assert_eq!(plan(&pod, &seen, 0).actions, [start("debug", 0, 0)], "it does not wait for init containers");
-    seen = with(seen, "x", vec![attempt("x", 0, 0, exited(0, 1))]);
-    seen = with(seen, "a", vec![attempt("a", 0, 0, State::Running { since: 2 })]);
-    seen = with(seen, "debug", vec![attempt("debug", 0, 0, exited(1, 3))]);
-    assert_eq!(plan(&pod, &seen, 100_000), Plan::default(), "it is not restarted, and the pod goes on");
-    seen = with(seen, "debug", vec![attempt("debug", 0, 0, State::Running { since: 3 })]);
-    seen = with(seen, "a", vec![attempt("a", 0, 0, exited(0, 4))]);
-    assert_eq!(course(&pod, &seen, 5), Course::Done { failed: false });
-    assert!(matches!(&plan(&pod, &seen, 5).actions[..], [Action::Stop { id, .. }] if id == "debug0"));
+    let mut observed = with(up(), "x", vec![attempt("x", 0, 0, ContainerState::Running { since: 0 })]);
+    observed.images.insert("debug".into(), ImageState::Present { id: "i".into() });
+    assert_eq!(plan(&pod, &observed, 0).actions, [start("debug", 0, 0)], "it does not wait for init containers");
+    observed = with(observed, "x", vec![attempt("x", 0, 0, exited(0, 1))]);
+    observed = with(observed, "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 2 })]);
+    observed = with(observed, "debug", vec![attempt("debug", 0, 0, exited(1, 3))]);
+    assert_eq!(plan(&pod, &observed, 100_000), Plan::default(), "it is not restarted, and the pod goes on");
+    observed = with(observed, "debug", vec![attempt("debug", 0, 0, ContainerState::Running { since: 3 })]);
+    observed = with(observed, "a", vec![attempt("a", 0, 0, exited(0, 4))]);
+    assert_eq!(stage(&pod, &observed, 5), Stage::Done { failed: false });
+    assert!(matches!(&plan(&pod, &observed, 5).actions[..], [Action::Stop { id, .. }] if id == "debug0"));
 }
 
 #[test]
@@ -341,37 +351,38 @@ fn changed_resources_are_given_to_a_running_container() {
         let policy = json!([{"resourceName": "memory", "restartPolicy": policy}]);
         pod(json!({"containers": [{"name": "a", "resources": resources, "resizePolicy": policy}]}))
     };
-    let wanted = Limits { cpu_shares: 204, cpu_quota: Some(20_000), memory_bytes: Some(64 << 20) };
-    let held =
-        |limits| with(up(), "a", vec![ContainerRun { limits, ..attempt("a", 0, 0, State::Running { since: 0 }) }]);
-    assert_eq!(plan(&spec("NotRequired"), &held(Some(wanted)), 0), Plan::default());
-    let small = held(Some(Limits { memory_bytes: Some(32 << 20), ..wanted }));
-    let resize = Action::Resize { id: "a0".into(), limits: wanted };
+    let desired = Limits { cpu_shares: 204, cpu_quota: Some(20_000), memory_bytes: Some(64 << 20) };
+    let current = |limits| {
+        with(up(), "a", vec![ContainerRun { limits, ..attempt("a", 0, 0, ContainerState::Running { since: 0 }) }])
+    };
+    assert_eq!(plan(&spec("NotRequired"), &current(Some(desired)), 0), Plan::default());
+    let small = current(Some(Limits { memory_bytes: Some(32 << 20), ..desired }));
+    let resize = Action::Resize { id: "a0".into(), limits: desired };
     assert_eq!(plan(&spec("NotRequired"), &small, 0).actions, std::slice::from_ref(&resize));
     assert!(matches!(&plan(&spec("RestartContainer"), &small, 0).actions[..], [Action::Stop { .. }]));
-    let slow = held(Some(Limits { cpu_quota: None, ..wanted }));
+    let slow = current(Some(Limits { cpu_quota: None, ..desired }));
     assert_eq!(plan(&spec("RestartContainer"), &slow, 0).actions, [resize], "the policy is about memory only");
 }
 
 #[test]
 fn the_image_of_a_volume_is_here_before_the_volumes_are_made() {
     let pod = pod(json!({"containers": [{"name": "a"}], "volumes": [{"name": "v", "image": {"reference": "i"}}]}));
-    let mut seen = Observed::default();
-    assert_eq!(plan(&pod, &seen, 0).actions, [Action::Image { container: "volume/v".into() }]);
+    let mut observed = Observed::default();
+    assert_eq!(plan(&pod, &observed, 0).actions, [Action::Image { container: "volume/v".into() }]);
     let failure = Failure { reason: "ErrImagePull".into(), message: String::new(), at: 0, count: 1 };
-    seen.images.insert("volume/v".into(), Image::Failed(failure));
-    assert!(plan(&pod, &seen, 9_999).actions.is_empty(), "it waits after a failed pull");
-    seen.images.insert("volume/v".into(), Image::Here { id: "x".into() });
-    assert_eq!(plan(&pod, &seen, 0).actions, [Action::Volumes]);
+    observed.images.insert("volume/v".into(), ImageState::Failed(failure));
+    assert!(plan(&pod, &observed, 9_999).actions.is_empty(), "it waits after a failed pull");
+    observed.images.insert("volume/v".into(), ImageState::Present { id: "x".into() });
+    assert_eq!(plan(&pod, &observed, 0).actions, [Action::Volumes]);
 }
 
 #[test]
 fn an_evicted_pod_is_ended_at_once_and_stays_so() {
     let pod = one();
-    let mut seen = with(up(), "a", vec![attempt("a", 0, 0, State::Running { since: 0 })]);
-    seen.evicted = Some("too much".into());
-    let stop = &plan(&pod, &seen, 0).actions[0];
+    let mut observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    observed.evicted = Some("too much".into());
+    let stop = &plan(&pod, &observed, 0).actions[0];
     assert!(matches!(stop, Action::Stop { grace: STOP_GRACE_MIN, .. }), "{stop:?}");
-    seen = Observed { evicted: seen.evicted, ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))]) };
-    assert_eq!(plan(&pod, &seen, 900_000).actions, [Action::StopSandbox { id: "s".into() }]);
+    observed = Observed { evicted: observed.evicted, ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))]) };
+    assert_eq!(plan(&pod, &observed, 900_000).actions, [Action::StopSandbox { id: "s".into() }]);
 }

@@ -1,17 +1,18 @@
-//! Tables over the status: each shape that kubectl and controllers branch on.
+//! Table tests of the pod statuses that kubectl and controllers depend on.
 use super::*;
-use crate::pod::observed::{Failure, Sandbox};
+use crate::pod::observed::{Failure, ObservedSandbox};
 
 fn pod(spec: Value) -> Pod {
     Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec})).expect("a pod")
 }
 
 fn up() -> Observed {
-    let sandbox = Sandbox { id: "s".into(), attempt: 0, ready: true, ips: vec!["10.244.200.2".into()], created: 0 };
+    let sandbox =
+        ObservedSandbox { id: "s".into(), attempt: 0, ready: true, ips: vec!["10.244.200.2".into()], created: 0 };
     Observed { sandbox: Some(sandbox), volumes_ready: true, ..Observed::default() }
 }
 
-fn attempt(number: u32, level: u32, state: State) -> ContainerRun {
+fn attempt(number: u32, level: u32, state: ContainerState) -> ContainerRun {
     ContainerRun {
         id: format!("id{number}"),
         sandbox: "s".into(),
@@ -25,12 +26,19 @@ fn attempt(number: u32, level: u32, state: State) -> ContainerRun {
     }
 }
 
-fn exited(code: i32, finished: u64) -> State {
-    State::Exited(Exit { code, signal: 0, reason: "Error".into(), message: String::new(), started: 0, finished })
+fn exited(code: i32, finished: u64) -> ContainerState {
+    ContainerState::Exited(Exit {
+        code,
+        signal: 0,
+        reason: "Error".into(),
+        message: String::new(),
+        started: 0,
+        finished,
+    })
 }
 
-fn host() -> Host {
-    Host { ip: "192.0.2.1".into(), runtime: "rutter".into() }
+fn host() -> HostInfo {
+    HostInfo { ip: "192.0.2.1".into(), runtime: "rutter".into() }
 }
 
 fn ready_condition(status: &Value) -> &Value {
@@ -44,7 +52,7 @@ fn ready_condition(status: &Value) -> &Value {
 fn phases_and_reasons() {
     let always = json!({"containers": [{"name": "a", "image": "i"}]});
     let never = json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]});
-    let pull = |at| Image::Failed(Failure { reason: "ErrImagePull".into(), message: "404".into(), at, count: 1 });
+    let pull = |at| ImageState::Failed(Failure { reason: "ErrImagePull".into(), message: "404".into(), at, count: 1 });
     let mut failed = up();
     failed.images.insert("a".into(), pull(99_999));
     let mut waits = up();
@@ -59,7 +67,7 @@ fn phases_and_reasons() {
         (&always, config, "Pending", "/state/waiting/reason", json!("CreateContainerConfigError")),
         (
             &always,
-            runs(vec![attempt(0, 0, State::Running { since: 1_000 })]),
+            runs(vec![attempt(0, 0, ContainerState::Running { since: 1_000 })]),
             "Running",
             "/state/running/startedAt",
             json!("1970-01-01T00:00:01Z"),
@@ -75,8 +83,8 @@ fn phases_and_reasons() {
         (&never, runs(vec![attempt(0, 0, exited(0, 1))]), "Succeeded", "/state/terminated/exitCode", json!(0)),
         (&never, runs(vec![attempt(0, 0, exited(7, 1))]), "Failed", "/state/terminated/exitCode", json!(7)),
     ];
-    for (spec, seen, phase, pointer, value) in table {
-        let status = make(&pod(spec.clone()), &seen, None, &host(), 100_000);
+    for (spec, observed, phase, pointer, value) in table {
+        let status = generate(&pod(spec.clone()), &observed, None, &host(), 100_000);
         assert_eq!(status["phase"], phase, "{status}");
         assert_eq!(status["containerStatuses"][0].pointer(pointer), Some(&value), "{status}");
     }
@@ -85,54 +93,57 @@ fn phases_and_reasons() {
 #[test]
 fn a_running_pod_is_ready_and_keeps_its_stamps() {
     let pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
-    let seen = Observed {
-        containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 5_000 })])].into(),
+    let observed = Observed {
+        containers: [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 5_000 })])].into(),
         ..up()
     };
-    let first = make(&pod, &seen, None, &host(), 6_000);
+    let first = generate(&pod, &observed, None, &host(), 6_000);
     assert_eq!(ready_condition(&first)["status"], "True");
     assert_eq!(
         (&first["podIP"], &first["hostIP"], &first["qosClass"]),
         (&json!("10.244.200.2"), &json!("192.0.2.1"), &json!("BestEffort"))
     );
     assert_eq!(first["containerStatuses"][0]["containerID"], "rutter://id0");
-    let second = make(&pod, &seen, Some(&first), &host(), 60_000);
-    assert_eq!(first, second, "nothing changed, so nothing is new to say");
+    let second = generate(&pod, &observed, Some(&first), &host(), 60_000);
+    assert_eq!(first, second, "the status is stable");
 }
 
 #[test]
 fn readiness_follows_probe_and_gate() {
     let mut pod = pod(json!({"readinessGates": [{"conditionType": "x.io/open"}],
         "containers": [{"name": "a", "image": "i", "readinessProbe": {"tcpSocket": {"port": 80}}}]}));
-    let mut seen = Observed {
-        containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 5_000 })])].into(),
+    let mut observed = Observed {
+        containers: [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 5_000 })])].into(),
         ..up()
     };
-    let status = make(&pod, &seen, None, &host(), 6_000);
+    let status = generate(&pod, &observed, None, &host(), 6_000);
     assert_eq!(
         (ready_condition(&status)["status"].as_str(), ready_condition(&status)["reason"].as_str()),
         (Some("False"), Some("ContainersNotReady"))
     );
-    seen.probes_mut("a", "id0").readiness.verdict = Some(true);
-    let status = make(&pod, &seen, None, &host(), 6_000);
+    observed.probes_mut("a", "id0").readiness.verdict = Some(true);
+    let status = generate(&pod, &observed, None, &host(), 6_000);
     assert_eq!(ready_condition(&status)["reason"], "ReadinessGatesNotReady");
     // The gate was closed when the status was last made.
     let before = json!({"conditions": [{"type": "x.io/open", "status": "False"}]});
     pod.status = json!({"conditions": [{"type": "x.io/open", "status": "True"}]});
-    let status = make(&pod, &seen, Some(&before), &host(), 6_000);
+    let status = generate(&pod, &observed, Some(&before), &host(), 6_000);
     assert_eq!(ready_condition(&status)["status"], "True");
     let gate = status["conditions"].as_array().and_then(|all| all.iter().find(|c| c["type"] == "x.io/open"));
-    assert_eq!(gate, None, "the gate is another's to open and to close");
+    assert_eq!(gate, None, "the node does not write the gate's condition");
 }
 
 #[test]
 fn init_containers_hold_the_others_back() {
     let pod =
         pod(json!({"initContainers": [{"name": "x", "image": "i"}], "containers": [{"name": "a", "image": "i"}]}));
-    let created = [("x".to_owned(), vec![attempt(0, 0, State::Created)])].into();
-    let status = make(&pod, &Observed { containers: created, ..up() }, None, &host(), 0);
-    assert_eq!(status["initContainerStatuses"][0]["state"]["waiting"]["reason"], "PodInitializing", "made, not begun");
-    let status = make(&pod, &up(), None, &host(), 0);
+    let created = [("x".to_owned(), vec![attempt(0, 0, ContainerState::Created)])].into();
+    let status = generate(&pod, &Observed { containers: created, ..up() }, None, &host(), 0);
+    assert_eq!(
+        status["initContainerStatuses"][0]["state"]["waiting"]["reason"], "PodInitializing",
+        "created, not started"
+    );
+    let status = generate(&pod, &up(), None, &host(), 0);
     for list in ["initContainerStatuses", "containerStatuses"] {
         assert_eq!(status[list][0]["state"]["waiting"]["reason"], "PodInitializing", "{list}");
     }
@@ -146,44 +157,54 @@ fn init_containers_hold_the_others_back() {
 
 #[test]
 fn a_phase_is_final_only_once_nothing_runs() {
-    let runs = || vec![attempt(0, 0, State::Running { since: 1 })];
+    let runs = || vec![attempt(0, 0, ContainerState::Running { since: 1 })];
     let job = pod(json!({"restartPolicy": "Never", "containers": [{"name": "a"}],
         "initContainers": [{"name": "side", "restartPolicy": "Always"}]}));
-    let mut seen = up();
-    seen.containers = [("a".to_owned(), vec![attempt(0, 0, exited(0, 5))]), ("side".to_owned(), runs())].into();
-    assert_eq!(make(&job, &seen, None, &host(), 9)["phase"], "Running", "the sidecar runs");
-    seen.containers.insert("side".into(), vec![attempt(0, 0, exited(7, 8))]);
-    assert_eq!(make(&job, &seen, None, &host(), 9)["phase"], "Succeeded", "a sidecar's exit code does not count");
+    let mut observed = up();
+    observed.containers = [("a".to_owned(), vec![attempt(0, 0, exited(0, 5))]), ("side".to_owned(), runs())].into();
+    assert_eq!(generate(&job, &observed, None, &host(), 9)["phase"], "Running", "the sidecar runs");
+    observed.containers.insert("side".into(), vec![attempt(0, 0, exited(7, 8))]);
+    assert_eq!(
+        generate(&job, &observed, None, &host(), 9)["phase"],
+        "Succeeded",
+        "a sidecar's exit code does not count"
+    );
     let mut late = pod(json!({"activeDeadlineSeconds": 5, "containers": [{"name": "a"}]}));
     late.status = json!({"startTime": "1970-01-01T00:00:10Z"});
-    let mut seen = Observed { containers: [("a".to_owned(), runs())].into(), ..up() };
-    let status = make(&late, &seen, None, &host(), 15_000);
+    let mut observed = Observed { containers: [("a".to_owned(), runs())].into(), ..up() };
+    let status = generate(&late, &observed, None, &host(), 15_000);
     assert_eq!((&status["phase"], status.get("reason")), (&json!("Running"), None), "the program has not ended");
-    seen.containers.insert("a".into(), vec![attempt(0, 0, exited(143, 15_100))]);
-    let status = make(&late, &seen, None, &host(), 15_200);
+    observed.containers.insert("a".into(), vec![attempt(0, 0, exited(143, 15_100))]);
+    let status = generate(&late, &observed, None, &host(), 15_200);
     assert_eq!((&status["phase"], &status["reason"]), (&json!("Failed"), &json!("DeadlineExceeded")));
 }
 
 #[test]
 fn a_pod_that_has_ended_keeps_its_status_when_nothing_is_left_of_it() {
     let mut pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
-    assert!(!only_in_log(&pod, &Observed::default()), "it has not begun");
+    assert!(!is_frozen(&pod, &Observed::default()), "it has not begun");
     pod.status = json!({"phase": "Failed", "reason": "NodePorts"});
-    assert!(only_in_log(&pod, &Observed::default()) && !only_in_log(&pod, &up()));
+    assert!(is_frozen(&pod, &Observed::default()) && !is_frozen(&pod, &up()));
 }
 
 #[test]
 fn ephemeral_containers_have_their_own_list() {
     let pod = pod(json!({"containers": [{"name": "a"}], "ephemeralContainers": [{"name": "debug"}]}));
-    let mut seen =
-        Observed { containers: [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 1 })])].into(), ..up() };
-    let waits = make(&pod, &seen, None, &host(), 2);
+    let mut observed = Observed {
+        containers: [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 1 })])].into(),
+        ..up()
+    };
+    let waits = generate(&pod, &observed, None, &host(), 2);
     assert_eq!(waits["ephemeralContainerStatuses"][0]["state"]["waiting"]["reason"], "ContainerCreating");
     assert_eq!((&waits["phase"], &ready_condition(&waits)["status"]), (&json!("Running"), &json!("True")));
-    seen.containers.insert("debug".into(), vec![attempt(0, 0, State::Running { since: 1 })]);
-    assert_eq!(make(&pod, &seen, None, &host(), 3)["ephemeralContainerStatuses"][0]["ready"], false, "as kubelets say");
-    seen.containers.insert("debug".into(), vec![attempt(0, 0, exited(3, 5))]);
-    let ended = make(&pod, &seen, None, &host(), 6);
+    observed.containers.insert("debug".into(), vec![attempt(0, 0, ContainerState::Running { since: 1 })]);
+    assert_eq!(
+        generate(&pod, &observed, None, &host(), 3)["ephemeralContainerStatuses"][0]["ready"],
+        false,
+        "as kubelets say"
+    );
+    observed.containers.insert("debug".into(), vec![attempt(0, 0, exited(3, 5))]);
+    let ended = generate(&pod, &observed, None, &host(), 6);
     assert_eq!(ended["ephemeralContainerStatuses"][0]["state"]["terminated"]["exitCode"], 3);
 }
 
@@ -191,16 +212,16 @@ fn ephemeral_containers_have_their_own_list() {
 fn an_evicted_pod_says_why_and_goes_on_saying_it() {
     let pod = pod(json!({"containers": [{"name": "a"}]}));
     let ended = Observed { containers: [("a".to_owned(), vec![attempt(0, 0, exited(137, 5))])].into(), ..up() };
-    let first = make(&pod, &Observed { evicted: Some("too much".into()), ..ended.clone() }, None, &host(), 9);
+    let first = generate(&pod, &Observed { evicted: Some("too much".into()), ..ended.clone() }, None, &host(), 9);
     assert_eq!(
         (&first["phase"], &first["reason"], &first["message"]),
         (&json!("Failed"), &json!("Evicted"), &json!("too much"))
     );
-    let again = make(&Pod { status: first.clone(), ..pod }, &ended, Some(&first), &host(), 9);
+    let again = generate(&Pod { status: first.clone(), ..pod }, &ended, Some(&first), &host(), 9);
     assert_eq!((&again["phase"], &again["message"]), (&json!("Failed"), &json!("too much")));
 }
 
-/// Members of the status that this node does not write, and why.
+/// Status fields that this node does not write, and why.
 const LEFT_OUT: [(&str, &str, &str); 9] = [
     ("PodStatus", "nominatedNodeName", "the scheduler writes it"),
     ("PodStatus", "resourceClaimStatuses", "a controller writes it"),
@@ -213,8 +234,8 @@ const LEFT_OUT: [(&str, &str, &str); 9] = [
     ("VolumeMountStatus", "volumeStatus", "the digest of an image volume is not reported"),
 ];
 
-/// The members of a type of Kubernetes' API.
-fn members(kind: &str) -> Vec<&'static str> {
+/// The fields of a Kubernetes API type.
+fn field_names(kind: &str) -> Vec<&'static str> {
     let fields = include_str!("../../../../api/data/fields.txt").lines();
     let kind = format!("api.core.v1.{kind}");
     let own = fields.skip_while(|line| line.split('\t').next() != Some(&kind)).skip(1);
@@ -227,23 +248,23 @@ fn every_member_of_the_status_is_written_or_left_out_for_a_reason() {
         {"name": "a", "image": "i", "volumeMounts": [{"name": "v", "mountPath": "/v", "readOnly": true}], "lifecycle": {"stopSignal": "SIGINT"}}],
         "ephemeralContainers": [{"name": "debug", "image": "i"}]}));
     pod.metadata.generation = 3;
-    let containers = [("a".to_owned(), vec![attempt(0, 0, State::Running { since: 5_000 })])].into();
-    let seen = Observed { containers, evicted: Some("too much".into()), ..up() };
-    let status = make(&pod, &seen, None, &host(), 6_000);
+    let containers = [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 5_000 })])].into();
+    let observed = Observed { containers, evicted: Some("too much".into()), ..up() };
+    let status = generate(&pod, &observed, None, &host(), 6_000);
     assert!(status["conditions"].as_array().is_some_and(|all| all.iter().all(|one| one["observedGeneration"] == 3)));
     let container = &status["containerStatuses"][0];
     assert_eq!(container["allocatedResources"], json!({"cpu": "1"}));
     let mount = &container["volumeMounts"][0];
-    let condition = ready_condition(&make(&pod, &up(), None, &host(), 0)).clone();
+    let condition = ready_condition(&generate(&pod, &up(), None, &host(), 0)).clone();
     for (kind, shown) in [
         ("PodStatus", &status),
         ("PodCondition", &condition),
         ("ContainerStatus", container),
         ("VolumeMountStatus", mount),
     ] {
-        let members = members(kind);
-        assert!(!members.is_empty(), "{kind}");
-        for member in members {
+        let field_names = field_names(kind);
+        assert!(!field_names.is_empty(), "{kind}");
+        for member in field_names {
             let left_out = LEFT_OUT.iter().any(|(of, name, _)| (*of, *name) == (kind, member));
             assert_eq!(shown.get(member).is_none(), left_out, "{kind}.{member}");
         }

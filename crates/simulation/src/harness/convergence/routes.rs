@@ -2,7 +2,7 @@
 use node::network::address::Range;
 use node::network::routes::Reach;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use store::view::View;
 
 /// The first machine whose routes are not what they should be, or the first pod to which none leads.
@@ -18,19 +18,17 @@ pub(super) fn unreached(view: &View, machines: &BTreeMap<String, Option<Reach>>)
     }
     let nodes: BTreeMap<String, (String, String)> =
         view.list("nodes", None).map(|node| (node.key.name.to_string(), place(&node.value()))).collect();
+    let parsed = nodes.iter().map(|(name, (range, address))| (name, Range::parse(range).ok(), address.parse().ok()));
+    let parsed: Vec<_> = parsed.collect();
     for (name, reach) in machines.iter().filter(|(name, _)| nodes.contains_key(*name)) {
         let Some(reach) = reach else { return Err(format!("node {name} was told of no routes")) };
         let own = reach.own.as_ref().map(Range::to_string);
         if own.as_deref() != Some(nodes[name].0.as_str()) {
             return Err(format!("node {name} takes {own:?} for its range, it has {}", nodes[name].0));
         }
-        let has: BTreeSet<(String, String, String)> = reach
-            .others
-            .iter()
-            .map(|route| (route.node.clone(), route.range.to_string(), route.address.to_string()))
-            .collect();
-        let others = nodes.iter().filter(|(other, _)| *other != name);
-        let wanted = others.map(|(other, (range, address))| (other.clone(), range.clone(), address.clone())).collect();
+        let has: Vec<_> =
+            reach.others.iter().map(|route| (&route.node, Some(route.range), Some(route.address))).collect();
+        let wanted: Vec<_> = parsed.iter().filter(|(other, ..)| *other != name).copied().collect();
         if has != wanted {
             return Err(format!("node {name} has routes to {has:?}, there are {wanted:?}"));
         }

@@ -1,6 +1,7 @@
 //! Whether each Service leads to the ready pods that it selects and to no others, and every node was told of exactly that.
 use crate::adapters::services::SimulatedServices;
 use api::object::Object;
+use controllers::cluster_dns::is_slice_of_other_node;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
@@ -10,11 +11,15 @@ const SLICES: &str = "endpointslices.discovery.k8s.io";
 /// The first Service that is not served as it should be.
 pub(super) fn unserved(view: &View, nodes: &BTreeMap<String, SimulatedServices>) -> Result<(), String> {
     view.list("services", None).try_for_each(|service| leads(view, service))?;
+    let versions =
+        |resource| view.list(resource, None).map(|object| (object, mark(&object.value()))).collect::<Vec<_>>();
+    let (all_services, all_slices) = (versions("services"), versions(SLICES));
     for (name, told) in nodes {
         let (services, slices) = told.applied();
-        for (resource, told) in [("services", services), (SLICES, slices)] {
+        for (resource, told, all) in [("services", services, &all_services), (SLICES, slices, &all_slices)] {
             let told: BTreeSet<String> = told.iter().map(mark).collect();
-            let wanted: BTreeSet<String> = view.list(resource, None).map(|object| mark(&object.value())).collect();
+            let needed = all.iter().filter(|(object, _)| !is_slice_of_other_node(object, name));
+            let wanted: BTreeSet<String> = needed.map(|(_, version)| version.clone()).collect();
             if told != wanted {
                 return Err(format!("node {name} serves {resource} {told:?}, there are {wanted:?}"));
             }

@@ -1,4 +1,5 @@
-//! The TLS of an HTTPS probe. As a kubelet's it checks no certificate: the pod is known by its address, and nothing secret is sent.
+//! TLS for HTTPS probes. Like the kubelet, it does not verify certificates: the address identifies the pod, and no
+//! secret is sent.
 use link::insecure_tls::NoServerVerification;
 use rustls::ClientConfig;
 use rustls::crypto::ring;
@@ -8,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// One for all probes: it is made of nothing that differs between them.
+/// The configuration that all probes share.
 static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().expect("the provider has the default versions");
@@ -16,13 +17,13 @@ static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
     Arc::new(builder.with_no_client_auth())
 });
 
-/// TLS with whoever is at the other end of `stream`, asked for as `host`.
+/// Does the TLS handshake with `host` as the server name.
 ///
 /// # Errors
-/// In words.
-pub(super) async fn shake(host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>, String> {
-    let name = ServerName::try_from(host.to_owned()).map_err(|why| why.to_string())?;
-    TlsConnector::from(CONFIG.clone()).connect(name, stream).await.map_err(|why| why.to_string())
+/// If the name is invalid or the handshake fails.
+pub(super) async fn handshake(host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>, String> {
+    let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
+    TlsConnector::from(CONFIG.clone()).connect(name, stream).await.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -55,13 +56,13 @@ mod tests {
         drop(rt::spawn("server", async move {
             let acceptor = TlsAcceptor::from(Arc::new(config));
             let (stream, _) = listener.accept().await.expect("one comes");
-            let held = acceptor.accept(stream).await.expect("shakes hands");
+            let accepted = acceptor.accept(stream).await.expect("shakes hands");
             let (stream, _) = listener.accept().await.expect("another comes");
-            drop((held, stream));
+            drop((accepted, stream));
         }));
         let stream = TcpStream::connect(address).await.expect("connects");
-        assert!(shake("127.0.0.1", stream).await.is_ok());
+        assert!(handshake("127.0.0.1", stream).await.is_ok());
         let stream = TcpStream::connect(address).await.expect("connects");
-        assert!(shake("127.0.0.1", stream).await.is_err());
+        assert!(handshake("127.0.0.1", stream).await.is_err());
     }
 }

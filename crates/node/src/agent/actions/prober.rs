@@ -1,4 +1,5 @@
-//! Asks a container: probes and lifecycle hooks, by HTTP, gRPC, TCP or a command in it. It judges nothing beyond one answer.
+//! Runs one probe or lifecycle hook over HTTP, gRPC, TCP or exec (kubelet: `prober`). `pod::probe` applies the
+//! thresholds.
 mod grpc;
 mod https;
 
@@ -13,35 +14,35 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-/// Asks once. `Ok`: it passed; `Err`: what the container answered instead.
+/// Runs a probe once.
 ///
 /// # Errors
-/// In words that are shown to people.
-pub(crate) async fn ask(
+/// The reason for the failure, as shown in the `Unhealthy` Event.
+pub(crate) async fn run_probe(
     runtime: &dyn Runtime,
     container: &Container,
     id: &str,
     ip: &str,
     probe: &Probe,
-    patience: u64,
+    timeout_ms: u64,
 ) -> Result<(), String> {
-    let asking = async {
+    let attempt = async {
         match &probe.grpc {
-            Some(asked) => grpc::ask(ip, asked.port, &asked.service).await,
-            None => handle(runtime, container, id, ip, &probe.handler).await,
+            Some(action) => grpc::check_health(ip, action.port, &action.service).await,
+            None => run_handler(runtime, container, id, ip, &probe.handler).await,
         }
     };
-    match rt::timeout(Duration::from_millis(patience), asking).await {
+    match rt::timeout(Duration::from_millis(timeout_ms), attempt).await {
         Some(answer) => answer,
-        None => Err(format!("no answer within {} s", patience / 1_000)),
+        None => Err(format!("no answer within {} s", timeout_ms / 1_000)),
     }
 }
 
-/// Does what a handler says: a hook or a probe.
+/// Runs the handler of a hook or a probe.
 ///
 /// # Errors
-/// In words.
-pub(crate) async fn handle(
+/// The reason for the failure.
+pub(crate) async fn run_handler(
     runtime: &dyn Runtime,
     container: &Container,
     id: &str,
@@ -50,17 +51,17 @@ pub(crate) async fn handle(
 ) -> Result<(), String> {
     if let Some(exec) = &handler.exec {
         let spec = ExecSpec { command: exec.command.clone(), stdin: false, tty: false };
-        let stream = runtime.exec(id, spec).await.map_err(|why| why.to_string())?;
+        let stream = runtime.exec(id, spec).await.map_err(|error| error.to_string())?;
         let done = collect(stream).await?;
         if done.code == 0 {
             return Ok(());
         }
-        let said = if done.stdout.is_empty() { &done.stderr } else { &done.stdout };
-        return Err(format!("command exited with {}: {}", done.code, String::from_utf8_lossy(said).trim()));
+        let output = if done.stdout.is_empty() { &done.stderr } else { &done.stdout };
+        return Err(format!("command exited with {}: {}", done.code, String::from_utf8_lossy(output).trim()));
     }
     if let Some(get) = &handler.http_get {
         let port = get.port.resolve(container).ok_or("the probe's port is not one of the container's")?;
-        return http(get, if get.host.is_empty() { ip } else { &get.host }, port).await;
+        return http_get(get, if get.host.is_empty() { ip } else { &get.host }, port).await;
     }
     if let Some(socket) = &handler.tcp_socket {
         let port = socket.port.resolve(container).ok_or("the probe's port is not one of the container's")?;
@@ -68,7 +69,7 @@ pub(crate) async fn handle(
         return TcpStream::connect((host, port))
             .await
             .map(drop)
-            .map_err(|why| format!("dial tcp {host}:{port}: {why}"));
+            .map_err(|error| format!("dial tcp {host}:{port}: {error}"));
     }
     if let Some(sleep) = &handler.sleep {
         rt::sleep(Duration::from_secs(sleep.seconds)).await;
@@ -76,26 +77,26 @@ pub(crate) async fn handle(
     Ok(())
 }
 
-async fn http(get: &HttpGet, host: &str, port: u16) -> Result<(), String> {
+async fn http_get(get: &HttpGet, host: &str, port: u16) -> Result<(), String> {
     let path = if get.path.starts_with('/') { get.path.clone() } else { format!("/{}", get.path) };
     let scheme = if get.scheme.eq_ignore_ascii_case("https") { "https" } else { "http" };
     let shown = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     let url = format!("{scheme}://{shown}:{port}{path}");
-    let wrong = |why: &dyn std::fmt::Display| format!("Get \"{url}\": {why}");
-    let stream = TcpStream::connect((host, port)).await.map_err(|why| wrong(&why))?;
-    let request = request(get, path, &format!("{shown}:{port}")).map_err(|why| wrong(&why))?;
+    let failed = |error: &dyn std::fmt::Display| format!("Get \"{url}\": {error}");
+    let stream = TcpStream::connect((host, port)).await.map_err(|error| failed(&error))?;
+    let request = build_request(get, path, &format!("{shown}:{port}")).map_err(|error| failed(&error))?;
     let code = if scheme == "https" {
-        exchange(https::shake(host, stream).await.map_err(|why| wrong(&why))?, request).await
+        exchange(https::handshake(host, stream).await.map_err(|error| failed(&error))?, request).await
     } else {
         exchange(stream, request).await
     };
-    match code.map_err(|why| wrong(&why))? {
+    match code.map_err(|error| failed(&error))? {
         200..=399 => Ok(()),
         code => Err(format!("HTTP probe failed with statuscode: {code}")),
     }
 }
 
-fn request(get: &HttpGet, path: String, authority: &str) -> Result<Request, hyper::http::Error> {
+fn build_request(get: &HttpGet, path: String, authority: &str) -> Result<ProbeRequest, hyper::http::Error> {
     let mut request = hyper::Request::get(path).header("user-agent", "kube-probe/1.35").header("accept", "*/*");
     if !get.http_headers.iter().any(|header| header.name.eq_ignore_ascii_case("host")) {
         request = request.header("host", authority);
@@ -106,19 +107,19 @@ fn request(get: &HttpGet, path: String, authority: &str) -> Result<Request, hype
     request.body(Empty::new())
 }
 
-type Request = hyper::Request<Empty<Bytes>>;
+type ProbeRequest = hyper::Request<Empty<Bytes>>;
 
-/// The status that the request is answered with.
-async fn exchange<S>(stream: S, request: Request) -> Result<u16, hyper::Error>
+/// Sends the request and returns the response's status code.
+async fn exchange<S>(stream: S, request: ProbeRequest) -> Result<u16, hyper::Error>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (mut send, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // Its end is seen by the request that waits on it.
+    // The request sees any error of the connection.
     drop(rt::spawn("probe", connection));
     let response = send.send_request(request).await?;
     let code = response.status().as_u16();
-    // Read so that the server is not cut off in the middle; more than that nobody needs.
+    // Read the start of the body, so that the server is not interrupted while it writes a short response.
     let _ = Limited::new(response.into_body(), PROBE_BODY_MAX).collect().await;
     Ok(code)
 }

@@ -1,5 +1,4 @@
-//! Names and passwords that a pod's `imagePullSecrets` hold for an image, as a kubelet's keyring finds them
-//! (pkg/credentialprovider). Pure.
+//! Finds the registry credentials for an image in a pod's `imagePullSecrets` (kubelet: `pkg/credentialprovider`). Pure.
 use crate::image::reference::Reference;
 use crate::pod::env::texts;
 use crate::pod::spec::Pod;
@@ -11,23 +10,23 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Found {
-    /// Those for the most particular address first.
+pub(crate) struct PullCredentials {
+    /// The credentials for the most specific address come first.
     pub(crate) credentials: Vec<Credentials>,
-    /// Secrets that are not there, or are not of a type for registries.
+    /// Secrets that do not exist or are not registry Secrets.
     pub(crate) missing: Vec<String>,
 }
 
 /// `.dockerconfigjson`; a `.dockercfg` is the inner map alone.
 #[derive(Deserialize)]
-struct Config {
+struct DockerConfig {
     #[serde(default)]
-    auths: BTreeMap<String, Entry>,
+    auths: BTreeMap<String, DockerAuth>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Entry {
+struct DockerAuth {
     username: String,
     password: String,
     /// `username:password` in base64.
@@ -35,36 +34,36 @@ struct Entry {
 }
 
 #[must_use]
-pub(crate) fn of(pod: &Pod, secrets: &BTreeMap<String, Value>, image: &Reference) -> Found {
-    let mut found = Found::default();
-    let mut fitting: Vec<(String, Credentials)> = Vec::new();
+pub(crate) fn find(pod: &Pod, secrets: &BTreeMap<String, Value>, image: &Reference) -> PullCredentials {
+    let mut found = PullCredentials::default();
+    let mut matching: Vec<(String, Credentials)> = Vec::new();
     for name in pod.spec.image_pull_secrets.iter().map(|secret| &secret.name).filter(|name| !name.is_empty()) {
         match secrets.get(name).and_then(entries) {
-            Some(entries) => fitting.extend(entries.into_iter().filter_map(|(address, entry)| {
-                let address = plain(&address);
-                fits(&address, image).then_some(())?;
+            Some(entries) => matching.extend(entries.into_iter().filter_map(|(address, entry)| {
+                let address = normalize_address(&address);
+                matches_image(&address, image).then_some(())?;
                 Some((address, entry.credentials()?))
             })),
             None => found.missing.push(name.clone()),
         }
     }
-    fitting.sort_by_key(|(address, _)| Reverse(address.clone()));
-    found.credentials = fitting.into_iter().map(|(_, credentials)| credentials).collect();
+    matching.sort_by_key(|(address, _)| Reverse(address.clone()));
+    found.credentials = matching.into_iter().map(|(_, credentials)| credentials).collect();
     found
 }
 
-fn entries(secret: &Value) -> Option<BTreeMap<String, Entry>> {
+fn entries(secret: &Value) -> Option<BTreeMap<String, DockerAuth>> {
     let data = texts(secret);
     match secret["type"].as_str()? {
         "kubernetes.io/dockerconfigjson" => {
-            serde_json::from_str::<Config>(data.get(".dockerconfigjson")?).ok().map(|config| config.auths)
+            serde_json::from_str::<DockerConfig>(data.get(".dockerconfigjson")?).ok().map(|config| config.auths)
         }
         "kubernetes.io/dockercfg" => serde_json::from_str(data.get(".dockercfg")?).ok(),
         _ => None,
     }
 }
 
-impl Entry {
+impl DockerAuth {
     fn credentials(self) -> Option<Credentials> {
         if self.auth.is_empty() {
             return (!self.username.is_empty()).then_some(Credentials { user: self.username, password: self.password });
@@ -76,8 +75,8 @@ impl Entry {
     }
 }
 
-/// An address without scheme and version: `https://index.docker.io/v1/` is how Docker calls its own registry.
-fn plain(address: &str) -> String {
+/// Removes the scheme and API version from an address. Docker calls its own registry `https://index.docker.io/v1/`.
+fn normalize_address(address: &str) -> String {
     let address = address.trim_start_matches("https://").trim_start_matches("http://");
     let (host, path) = address.split_once('/').unwrap_or((address, ""));
     let path = path
@@ -89,27 +88,27 @@ fn plain(address: &str) -> String {
     format!("{host}/{}", path.trim_matches('/')).trim_end_matches('/').to_owned()
 }
 
-/// The host by its parts, each of which may hold wildcards; the port exactly; the path by its beginning.
-fn fits(address: &str, image: &Reference) -> bool {
+/// Matches the host label by label with wildcards, the port exactly, and the path by prefix.
+fn matches_image(address: &str, image: &Reference) -> bool {
     let (host, path) = address.split_once('/').unwrap_or((address, ""));
     let split = |host: &str| {
         let (name, port) = host.rsplit_once(':').unwrap_or((host, ""));
         (name.split('.').map(str::to_owned).collect::<Vec<_>>(), port.to_owned())
     };
-    let ((asked, asked_port), (parts, port)) = (split(host), split(&image.registry));
-    port == asked_port
-        && asked.len() == parts.len()
-        && asked.iter().zip(&parts).all(|(pattern, part)| matches(pattern.as_bytes(), part.as_bytes()))
+    let ((patterns, pattern_port), (parts, port)) = (split(host), split(&image.registry));
+    port == pattern_port
+        && patterns.len() == parts.len()
+        && patterns.iter().zip(&parts).all(|(pattern, part)| matches_glob(pattern.as_bytes(), part.as_bytes()))
         && image.path.starts_with(path)
 }
 
-/// `*` is any letters, `?` any one.
-fn matches(pattern: &[u8], text: &[u8]) -> bool {
+/// `*` matches any characters, `?` matches one.
+fn matches_glob(pattern: &[u8], text: &[u8]) -> bool {
     match (pattern, text) {
         ([], []) => true,
-        ([b'*', rest @ ..], _) => (0..=text.len()).any(|skipped| matches(rest, &text[skipped..])),
-        ([b'?', rest @ ..], [_, after @ ..]) => matches(rest, after),
-        ([first, rest @ ..], [letter, after @ ..]) => first == letter && matches(rest, after),
+        ([b'*', rest @ ..], _) => (0..=text.len()).any(|skipped| matches_glob(rest, &text[skipped..])),
+        ([b'?', rest @ ..], [_, after @ ..]) => matches_glob(rest, after),
+        ([first, rest @ ..], [letter, after @ ..]) => first == letter && matches_glob(rest, after),
         _ => false,
     }
 }
@@ -142,9 +141,9 @@ mod tests {
         let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"},
             "spec": {"containers": [{"name": "c"}], "imagePullSecrets": names}});
         let pod = Pod::read(&pod).expect("a pod");
-        let of = |image: &str| of(&pod, &secrets, &Reference::parse(image).expect("a name"));
+        let find = |image: &str| find(&pod, &secrets, &Reference::parse(image).expect("a name"));
         let users = |image: &str| -> Vec<String> {
-            of(image).credentials.into_iter().map(|one| format!("{}:{}", one.user, one.password)).collect()
+            find(image).credentials.into_iter().map(|one| format!("{}:{}", one.user, one.password)).collect()
         };
         assert_eq!(users("busybox"), ["hub:1"]);
         assert_eq!(users("reg.corp:5000/team/app:1"), ["team:4", "all:2:3", "old:6"]);
@@ -154,6 +153,6 @@ mod tests {
         for none in ["reg.corp/team/app", "example.com/x", "a.b.example.com/x", "quay.io/x"] {
             assert!(users(none).is_empty(), "{none}");
         }
-        assert_eq!(of("busybox").missing, ["odd", "none"]);
+        assert_eq!(find("busybox").missing, ["odd", "none"]);
     }
 }

@@ -1,15 +1,15 @@
-//! Finds a member that answers. Addresses are tried side by side, each a little after the one before (as RFC 8305 does), so that a
-//! member that is gone for good delays nobody: a node must be heard again before its grace period ends.
+//! Connects to the first member that answers. Attempts start one after another and run concurrently (RFC 8305), so a
+//! dead member causes little delay: a node must reconnect before its grace period ends.
 use crate::limits::CONNECT_STAGGER;
 use link::error::LinkError;
 use link::session::{Doing, Session};
 use link::sessions::Sessions;
 use std::task::Poll;
 
-type Attempt<'a> = (usize, Doing<'a, Result<Session, LinkError>>);
+type ConnectAttempt<'a> = (usize, Doing<'a, Result<Session, LinkError>>);
 
-/// The index in `addresses` of the first member that answers, and the session with it. `first` is tried first. If nobody answers it is
-/// the last index, with the error of the first address.
+/// Returns the index of the first member that answers, and the session. Starts with `addresses[first]`.
+/// If all attempts fail, returns the last index and the first error.
 pub(crate) async fn dial(
     sessions: &dyn Sessions,
     addresses: &[String],
@@ -17,32 +17,32 @@ pub(crate) async fn dial(
 ) -> (usize, Result<Session, LinkError>) {
     let count = addresses.len().max(1);
     let mut untried = (0..addresses.len()).map(|step| (first + step) % count);
-    let mut attempts: Vec<Attempt<'_>> = Vec::new();
+    let mut attempts: Vec<ConnectAttempt<'_>> = Vec::new();
     let mut failure = None;
     loop {
         let next = untried.next();
         attempts.extend(next.map(|index| (index, sessions.connect(&addresses[index]))));
         if attempts.is_empty() {
-            let nobody = || LinkError::Closed("no address of a member is known".into());
-            return (count - 1, Err(failure.unwrap_or_else(nobody)));
+            let no_members = || LinkError::Closed("no address of a member is known".into());
+            return (count - 1, Err(failure.unwrap_or_else(no_members)));
         }
         let ended = match next {
-            Some(_) => rt::timeout(CONNECT_STAGGER, one_ended(&mut attempts)).await,
-            None => Some(one_ended(&mut attempts).await),
+            Some(_) => rt::timeout(CONNECT_STAGGER, first_finished(&mut attempts)).await,
+            None => Some(first_finished(&mut attempts).await),
         };
         match ended {
             Some((index, Ok(session))) => return (index, Ok(session)),
-            Some((index, Err(why))) => {
-                tracing::info!(member = addresses[index], %why, "this member cannot be reached; trying the others");
-                failure.get_or_insert(why);
+            Some((index, Err(error))) => {
+                tracing::info!(member = addresses[index], %error, "member is unreachable; trying the other members");
+                failure.get_or_insert(error);
             }
             None => {}
         }
     }
 }
 
-/// Waits for the first attempt that ends, and takes it out.
-async fn one_ended(attempts: &mut Vec<Attempt<'_>>) -> (usize, Result<Session, LinkError>) {
+/// Waits for the first attempt to finish, and removes it from `attempts`.
+async fn first_finished(attempts: &mut Vec<ConnectAttempt<'_>>) -> (usize, Result<Session, LinkError>) {
     std::future::poll_fn(|context| {
         let mut ended = None;
         for (at, (_, attempt)) in attempts.iter_mut().enumerate() {
@@ -66,7 +66,7 @@ mod tests {
     use link::sessions::IncomingSession;
     use std::time::Duration;
 
-    /// Of these members one answers; the others stay silent for ever.
+    /// Members of which only one ever answers.
     struct Silent {
         answers: &'static str,
     }
@@ -91,7 +91,7 @@ mod tests {
         let addresses = ["a", "b", "c", "d"].map(String::from);
         let sessions = Silent { answers: "a" };
         let dialled = rt::timeout(Duration::from_secs(30), dial(&sessions, &addresses, 1)).await;
-        let (index, session) = dialled.expect("a silent member is waited for");
+        let (index, session) = dialled.expect("dial does not wait for silent members");
         assert!(session.is_ok());
         assert_eq!(index, 0);
     }

@@ -1,14 +1,15 @@
-//! Nothing that a user may write into a pod is passed over in silence: each member of its spec is read by the node or by another part of the
-//! cluster, or stands in `api/data/unimplemented.tsv`, and then its author is warned.
+//! Tests that no field of a pod's spec is ignored silently. The node or another component reads it, or
+//! `api/data/unimplemented.tsv` lists it and the client gets a warning.
 use super::spec::{
-    Container, DnsConfig, EmptyDir, Handler, HttpGet, Lifecycle, PodSecurity, Port, Security, Spec, VolumeMount,
+    Container, ContainerPort, DnsConfig, EmptyDir, Handler, HttpGet, Lifecycle, PodSecurityContext, PodSpec,
+    SecurityContext, VolumeMount,
 };
 use serde::de::value::Error;
 use serde::de::{Deserialize, Deserializer, Error as _, Visitor};
 use serde::forward_to_deserialize_any;
 use std::collections::BTreeSet;
 
-/// Members that others than the node act on, and who they are.
+/// Fields that the node does not read, and the component that does.
 const ELSEWHERE: [(&str, &str); 17] = [
     ("spec.affinity", "the scheduler"),
     ("spec.automountServiceAccountToken", "admission, which adds the volume"),
@@ -20,11 +21,8 @@ const ELSEWHERE: [(&str, &str); 17] = [
     ("spec.priorityClassName", "admission, which sets the priority"),
     ("spec.schedulerName", "the scheduler"),
     ("spec.schedulingGates", "the scheduler"),
-    (
-        "spec.securityContext.fsGroupChangePolicy",
-        "nobody: it saves work on large volumes, and the group is right without it",
-    ),
-    ("spec.securityContext.seLinuxChangePolicy", "nobody: the node refuses SELinux labels"),
+    ("spec.securityContext.fsGroupChangePolicy", "none: it only saves work on large volumes"),
+    ("spec.securityContext.seLinuxChangePolicy", "none: the node refuses SELinux labels"),
     ("spec.securityContext.windowsOptions", "validation; nodes are Linux"),
     ("spec.containers[].securityContext.windowsOptions", "validation; nodes are Linux"),
     ("spec.serviceAccount", "the API server, which copies it to serviceAccountName"),
@@ -32,7 +30,7 @@ const ELSEWHERE: [(&str, &str); 17] = [
     ("spec.topologySpreadConstraints", "the scheduler"),
 ];
 
-/// Members that a node reads only to refuse the pod: whoever creates it is warned.
+/// Fields that the node reads only to refuse the pod. The client gets a warning on creation.
 const REFUSED: [&str; 5] = [
     "spec.hostUsers",
     "spec.runtimeClassName",
@@ -41,11 +39,11 @@ const REFUSED: [&str; 5] = [
     "spec.containers[].securityContext.seLinuxOptions",
 ];
 
-/// The names under which serde reads the members of a struct.
+/// Collects the field names that serde reads for a struct.
 #[derive(Default)]
-struct Names(Vec<&'static str>);
+struct FieldNames(Vec<&'static str>);
 
-impl<'de> Deserializer<'de> for &mut Names {
+impl<'de> Deserializer<'de> for &mut FieldNames {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
@@ -69,8 +67,8 @@ impl<'de> Deserializer<'de> for &mut Names {
 }
 
 fn read_by_node<'de, T: Deserialize<'de>>() -> Vec<&'static str> {
-    let mut names = Names::default();
-    // It stops at the names.
+    let mut names = FieldNames::default();
+    // Deserialization always fails, after it has recorded the names.
     let _ = T::deserialize(&mut names);
     names.0
 }
@@ -83,28 +81,28 @@ fn each_member_of_a_pod_is_acted_on_or_warned_of() {
     };
     let mut used = BTreeSet::new();
     for (message, place, read) in [
-        ("PodSpec", "spec", read_by_node::<Spec>()),
-        ("PodSecurityContext", "spec.securityContext", read_by_node::<PodSecurity>()),
+        ("PodSpec", "spec", read_by_node::<PodSpec>()),
+        ("PodSecurityContext", "spec.securityContext", read_by_node::<PodSecurityContext>()),
         ("Container", "spec.containers[]", read_by_node::<Container>()),
         ("EphemeralContainer", "spec.ephemeralContainers[]", read_by_node::<Container>()),
         ("EphemeralContainerCommon", "spec.ephemeralContainers[]", read_by_node::<Container>()),
         ("Lifecycle", "spec.containers[].lifecycle", read_by_node::<Lifecycle>()),
         ("LifecycleHandler", "spec.containers[].lifecycle.preStop", read_by_node::<Handler>()),
-        ("ContainerPort", "spec.containers[].ports[]", read_by_node::<Port>()),
+        ("ContainerPort", "spec.containers[].ports[]", read_by_node::<ContainerPort>()),
         ("HTTPGetAction", "spec.containers[].livenessProbe.httpGet", read_by_node::<HttpGet>()),
         ("PodDNSConfig", "spec.dnsConfig", read_by_node::<DnsConfig>()),
         ("EmptyDirVolumeSource", "spec.volumes[].emptyDir", read_by_node::<EmptyDir>()),
-        ("SecurityContext", "spec.containers[].securityContext", read_by_node::<Security>()),
+        ("SecurityContext", "spec.containers[].securityContext", read_by_node::<SecurityContext>()),
         ("VolumeMount", "spec.containers[].volumeMounts[]", read_by_node::<VolumeMount>()),
     ] {
         assert!(!read.is_empty(), "{message} is no struct to serde");
         let known = api::schema::structure::message(&format!("api.core.v1.{message}")).expect("a message");
-        // A message without a name of its own is inlined: it has its own line above.
+        // A field without a name is an inlined message, which has its own row above.
         for field in known.fields.iter().filter(|field| !field.name.is_empty()) {
             let member = format!("{place}.{}", field.name);
             let acted = read.contains(&field.name) || ELSEWHERE.iter().any(|(name, _)| *name == member);
             let known = acted || warned.iter().any(|field| below(field, &member));
-            assert!(known, "{member} has no effect: add a line to unimplemented.tsv, or to the list of who acts on it");
+            assert!(known, "{member} has no effect: add it to unimplemented.tsv or to ELSEWHERE");
             assert!(
                 !acted || !warned.contains(&member.as_str()) || REFUSED.contains(&member.as_str()),
                 "{member} has an effect: remove its line in unimplemented.tsv"

@@ -1,5 +1,5 @@
-//! A pod and its containers in the words of the runtime. Pure.
-use super::resolver::{self, Cluster};
+//! Converts a pod and its containers into the runtime's sandbox and container specs (kubelet: `kuberuntime`). Pure.
+use crate::agent::resolver::{self, PodDefaults};
 use crate::pod::resources::{Qos, memory_bytes, pod_limits, qos, quota, shares};
 use crate::pod::spec::{Container, Pod, SecurityProfile};
 use crate::runtime::{ContainerSpec, HostPort, Mount, Profile, SandboxSpec};
@@ -9,20 +9,20 @@ use std::path::{Path, PathBuf};
 /// Characters of a host name without a domain.
 const HOSTNAME_MAX: usize = 63;
 
-/// Where the logs of a pod's containers stand below `logs`.
+/// The directory of a pod's container logs below `logs`.
 #[must_use]
 pub(crate) fn log_dir(logs: &Path, pod: &Pod) -> PathBuf {
     logs.join(format!("{}_{}_{}", pod.metadata.namespace, pod.metadata.name, pod.metadata.uid))
 }
 
-/// The pod's sandbox.
+/// The spec of the pod's sandbox.
 ///
 /// # Errors
 /// If the pod's host name is too long for the kernel.
-pub(crate) fn sandbox(pod: &Pod, attempt: u32, logs: &Path, cluster: &Cluster) -> Result<SandboxSpec, String> {
+pub(crate) fn sandbox(pod: &Pod, attempt: u32, logs: &Path, defaults: &PodDefaults) -> Result<SandboxSpec, String> {
     let (meta, spec) = (&pod.metadata, &pod.spec);
-    let (hostname, names) = host_names(pod, &cluster.domain)?;
-    let sidecars = spec.init_containers.iter().filter(|container| container.sidecar());
+    let (hostname, names) = host_names(pod, &defaults.domain)?;
+    let sidecars = spec.init_containers.iter().filter(|container| container.is_sidecar());
     let ports = sidecars.chain(&spec.containers).flat_map(|container| &container.ports);
     Ok(SandboxSpec {
         uid: meta.uid.clone(),
@@ -38,7 +38,7 @@ pub(crate) fn sandbox(pod: &Pod, attempt: u32, logs: &Path, cluster: &Cluster) -
         share_processes: spec.share_process_namespace,
         privileged: spec.init_containers.iter().chain(&spec.containers).any(|one| one.security_context.privileged),
         log_dir: log_dir(logs, pod),
-        dns: resolver::of(pod, cluster).0,
+        dns: resolver::pod_dns(pod, defaults).0,
         cgroup: format!("pod{}", meta.uid),
         limits: pod_limits(&spec.resources),
         ports: if spec.host_network {
@@ -79,17 +79,17 @@ fn host_names(pod: &Pod, domain: &str) -> Result<(String, Vec<String>), String> 
     }
 }
 
-/// How one container is to be started.
-pub(crate) struct Start<'a> {
+/// The inputs of one container start that are not in the pod's spec.
+pub(crate) struct StartOptions<'a> {
     pub(crate) attempt: u32,
     pub(crate) level: u32,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) mounts: Vec<Mount>,
-    pub(crate) cluster: &'a Cluster,
+    pub(crate) defaults: &'a PodDefaults,
 }
 
 #[must_use]
-pub(crate) fn container(pod: &Pod, container: &Container, start: Start<'_>) -> ContainerSpec {
+pub(crate) fn container(pod: &Pod, container: &Container, start: StartOptions<'_>) -> ContainerSpec {
     let (own, all) = (&container.security_context, &pod.spec.security_context);
     let known: BTreeMap<String, String> = start.env.iter().cloned().collect();
     let expanded = |words: &[String]| words.iter().map(|word| crate::pod::env::expand(word, &known)).collect();
@@ -120,7 +120,7 @@ pub(crate) fn container(pod: &Pod, container: &Container, start: Start<'_>) -> C
         cpu_shares: shares(&container.resources),
         cpu_quota: quota(&container.resources),
         memory_bytes: memory_bytes(&container.resources.limits).and_then(|bytes| i64::try_from(bytes).ok()),
-        oom_score: oom_score(pod, container, start.cluster.memory_bytes),
+        oom_score: oom_score(pod, container, start.defaults.memory_bytes),
         tty: container.tty,
         stdin: container.stdin,
         stdin_once: container.stdin_once,
@@ -132,22 +132,22 @@ pub(crate) fn container(pod: &Pod, container: &Container, start: Start<'_>) -> C
     }
 }
 
-fn profile(asked: &SecurityProfile) -> Profile {
-    match asked.kind.as_str() {
+fn profile(requested: &SecurityProfile) -> Profile {
+    match requested.kind.as_str() {
         "RuntimeDefault" => Profile::RuntimeDefault,
-        "Localhost" => Profile::Localhost(asked.localhost_profile.clone()),
+        "Localhost" => Profile::Localhost(requested.localhost_profile.clone()),
         _ => Profile::Unconfined,
     }
 }
 
-/// Who is ended first when memory runs out: kubelet's scores (`GetContainerOOMScoreAdjust`).
+/// The container's `oom_score_adj` (kubelet: `GetContainerOOMScoreAdjust`).
 fn oom_score(pod: &Pod, container: &Container, memory: u64) -> i32 {
     match qos(pod) {
         Qos::Guaranteed => -997,
         Qos::BestEffort => 1_000,
         Qos::Burstable => {
-            let asked = memory_bytes(&container.resources.requests).unwrap_or(0);
-            let share = asked.saturating_mul(1_000).checked_div(memory).unwrap_or(0).min(998);
+            let requested = memory_bytes(&container.resources.requests).unwrap_or(0);
+            let share = requested.saturating_mul(1_000).checked_div(memory).unwrap_or(0).min(998);
             (1_000 - i32::try_from(share).unwrap_or(998)).clamp(3, 999)
         }
     }
@@ -187,7 +187,7 @@ mod tests {
         let port = |number: u16| json!([{"containerPort": 80, "hostPort": number, "hostIP": "127.0.0.1", "protocol": "SCTP"}, {"containerPort": 81}]);
         let pod = pod(json!({"containers": [{"name": "c", "ports": port(1)}], "initContainers": [
             {"name": "sidecar", "restartPolicy": "Always", "ports": port(2)}, {"name": "init", "ports": port(3)}]}));
-        let made = sandbox(&pod, 0, Path::new("/"), &Cluster::default()).expect("a sandbox");
+        let made = sandbox(&pod, 0, Path::new("/"), &PodDefaults::default()).expect("a sandbox");
         let port = |host| HostPort { host, container: 80, protocol: "sctp".into(), address: "127.0.0.1".into() };
         assert_eq!(made.ports, [port(2), port(1)]);
     }
@@ -197,9 +197,14 @@ mod tests {
         let pod = pod(
             json!({"containers": [{"name": "c", "args": ["$(A)-$(B)"], "resources": {"requests": {"memory": "1Gi"}}}]}),
         );
-        let cluster = Cluster { memory_bytes: 4 << 30, ..Cluster::default() };
-        let start =
-            Start { attempt: 3, level: 0, env: vec![("A".into(), "1".into())], mounts: vec![], cluster: &cluster };
+        let defaults = PodDefaults { memory_bytes: 4 << 30, ..PodDefaults::default() };
+        let start = StartOptions {
+            attempt: 3,
+            level: 0,
+            env: vec![("A".into(), "1".into())],
+            mounts: vec![],
+            defaults: &defaults,
+        };
         let made = container(&pod, &pod.spec.containers[0], start);
         assert_eq!((made.args[0].as_str(), made.oom_score, made.log_path.to_str()), ("1-$(B)", 750, Some("c/3.log")));
     }

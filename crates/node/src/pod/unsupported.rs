@@ -1,23 +1,23 @@
-//! What a container may ask for and this node cannot give. It is not created: to run it without would break what its author
-//! relies on. Pure.
+//! Finds features that a container requests and this node does not support. Such a container is not created, because
+//! its author may rely on the feature. Pure.
 use super::spec::{Container, Pod};
 
-/// What a node can give, beside what all can.
+/// Features that differ between nodes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Abilities {
+pub struct NodeFeatures {
     /// The machine enforces SELinux labels.
     pub se_linux: bool,
-    /// A read-only volume can be read-only with all that is mounted in it.
+    /// The runtime supports recursive read-only mounts.
     pub recursive_read_only: bool,
 }
 
-/// Why the container cannot run here, in words for its status.
+/// The status message for a container that cannot run on this node.
 #[must_use]
-pub fn refusal(pod: &Pod, container: &Container, abilities: Abilities) -> Option<String> {
+pub fn find_unsupported(pod: &Pod, container: &Container, features: NodeFeatures) -> Option<String> {
     let (own, all) = (&container.security_context, &pod.spec.security_context);
     let profile = own.app_armor_profile.as_ref().or(all.app_armor_profile.as_ref());
     let recursive = |mount: &&super::spec::VolumeMount| mount.recursive_read_only == "Enabled";
-    let recursive = container.volume_mounts.iter().find(recursive).filter(|_| !abilities.recursive_read_only);
+    let recursive = container.volume_mounts.iter().find(recursive).filter(|_| !features.recursive_read_only);
     if !pod.spec.runtime_class_name.is_empty() {
         return Some(format!(
             "runtimeClassName {:?}: this node has no runtime handlers beside its own runtime",
@@ -33,7 +33,7 @@ pub fn refusal(pod: &Pod, container: &Container, abilities: Abilities) -> Option
             profile.kind
         ));
     }
-    if abilities.se_linux && (own.se_linux_options.is_some() || all.se_linux_options.is_some()) {
+    if features.se_linux && (own.se_linux_options.is_some() || all.se_linux_options.is_some()) {
         return Some("seLinuxOptions: this node cannot label containers, and its machine enforces labels".into());
     }
     if let Some(device) = container.volume_devices.first() {
@@ -57,10 +57,10 @@ mod tests {
             place[member] = value;
             let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec});
             let pod = Pod::read(&pod).expect("a pod");
-            let ask = |abilities| refusal(&pod, &pod.spec.containers[0], abilities);
+            let ask = |features| find_unsupported(&pod, &pod.spec.containers[0], features);
             (
-                ask(Abilities::default()).is_some(),
-                ask(Abilities { se_linux: true, recursive_read_only: true }).is_some(),
+                ask(NodeFeatures::default()).is_some(),
+                ask(NodeFeatures { se_linux: true, recursive_read_only: true }).is_some(),
             )
         };
         let profile = |kind: &str| json!({"appArmorProfile": {"type": kind}});

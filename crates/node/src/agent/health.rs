@@ -1,0 +1,137 @@
+//! Periodic checks for the Node's status: runtime health, resource pressure and the list of images. Each check has its own task, so a
+//! check that hangs delays neither the others nor the sync loop.
+use super::pressure::{Pressure, PressureTracker, ResourceMeter};
+use crate::limits::{HEALTH_CHECK_EVERY, HEALTH_CHECK_WAIT, HEALTH_FAILURES_MAX, LIST_TIMEOUT, NODE_STATUS_EVERY};
+use crate::runtime::{ImageInfo, Runtime, RuntimeError};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc::{self, Receiver, Sender};
+
+/// No pod has this uid, so listing it is cheap however many pods run.
+const UNUSED_UID: &str = "health-check";
+
+/// The result of one check.
+pub(crate) enum HealthUpdate {
+    Runtime(Result<(), String>),
+    Pressures(Vec<Pressure>),
+    Images(Vec<ImageInfo>),
+}
+
+/// The latest results of all checks.
+#[derive(Debug, Default)]
+pub(crate) struct NodeHealth {
+    /// The message of the `Ready` condition while the runtime is down.
+    pub(crate) runtime_down: Option<String>,
+    pub(crate) pressures: Vec<Pressure>,
+    /// `None` until the runtime has listed them.
+    pub(crate) images: Option<Vec<ImageInfo>>,
+    /// Consecutive failed runtime checks.
+    failures: u32,
+}
+
+impl NodeHealth {
+    /// Returns whether the Node's status has changed.
+    pub(crate) fn apply(&mut self, update: HealthUpdate) -> bool {
+        match update {
+            HealthUpdate::Runtime(Ok(())) => {
+                self.failures = 0;
+                let recovered = self.runtime_down.take().is_some();
+                if recovered {
+                    tracing::info!("the container runtime answers again; the node accepts pods");
+                }
+                recovered
+            }
+            HealthUpdate::Runtime(Err(error)) => {
+                self.failures = self.failures.saturating_add(1);
+                let went_down = self.failures == HEALTH_FAILURES_MAX;
+                if went_down {
+                    tracing::error!(error, "the container runtime is down; the node is NotReady until it answers");
+                    self.runtime_down = Some(format!("container runtime is down: {error}"));
+                }
+                went_down
+            }
+            HealthUpdate::Pressures(pressures) => std::mem::replace(&mut self.pressures, pressures) != self.pressures,
+            HealthUpdate::Images(images) => self.images.replace(images) != self.images,
+        }
+    }
+}
+
+/// Starts the checks. They stop when `send` returns false. A message to the returned channel lists the images again.
+pub(crate) fn start_checks(
+    runtime: &Arc<dyn Runtime>,
+    meter: Arc<dyn ResourceMeter>,
+    send: impl Fn(HealthUpdate) -> bool + Clone + Send + 'static,
+) -> Sender<()> {
+    let (relist, requests) = mpsc::channel(1);
+    rt::spawn("runtime health", check_runtime(runtime.clone(), send.clone()));
+    rt::spawn_may_block("resource pressure", check_pressure(meter, send.clone()));
+    rt::spawn_may_block("image listing", list_images(runtime.clone(), requests, send));
+    relist
+}
+
+/// Cancels a listing after `LIST_TIMEOUT`, so that one lost call does not prevent all later ones.
+pub(crate) async fn with_timeout<T>(listing: impl Future<Output = Result<T, RuntimeError>>) -> Result<T, String> {
+    let result = rt::timeout(LIST_TIMEOUT, listing).await.ok_or_else(|| no_answer(LIST_TIMEOUT))?;
+    result.map_err(|error| error.to_string())
+}
+
+fn no_answer(timeout: Duration) -> String {
+    format!("no answer within {} s", timeout.as_secs())
+}
+
+async fn check_runtime(runtime: Arc<dyn Runtime>, send: impl Fn(HealthUpdate) -> bool) {
+    // A call that blocks in the kernel cannot be cancelled. The next check waits for it again and does not block another thread.
+    let mut unanswered = None;
+    loop {
+        let mut call = unanswered.take().unwrap_or_else(|| {
+            let runtime = runtime.clone();
+            rt::spawn_may_block("runtime check", async move { with_timeout(runtime.list(Some(UNUSED_UID))).await })
+        });
+        let result = match rt::timeout(HEALTH_CHECK_WAIT, &mut call).await {
+            Some(Ok(listing)) => listing.map(drop),
+            Some(Err(_)) => Err("the check was aborted".into()),
+            None => {
+                unanswered = Some(call);
+                Err(no_answer(HEALTH_CHECK_WAIT))
+            }
+        };
+        if !send(HealthUpdate::Runtime(result)) {
+            return;
+        }
+        rt::sleep(HEALTH_CHECK_EVERY).await;
+    }
+}
+
+async fn check_pressure(meter: Arc<dyn ResourceMeter>, send: impl Fn(HealthUpdate) -> bool) {
+    let mut tracker = PressureTracker::default();
+    while send(HealthUpdate::Pressures(tracker.update(&meter.measure(), rt::now()))) {
+        rt::sleep(HEALTH_CHECK_EVERY).await;
+    }
+}
+
+async fn list_images(runtime: Arc<dyn Runtime>, mut requests: Receiver<()>, send: impl Fn(HealthUpdate) -> bool) {
+    loop {
+        match with_timeout(runtime.images()).await {
+            Ok(images) => _ = send(HealthUpdate::Images(images)),
+            Err(error) => tracing::warn!(error, "listing images failed; the Node keeps its old list until the retry"),
+        }
+        if rt::timeout(Duration::from_millis(NODE_STATUS_EVERY), requests.recv()).await == Some(None) {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_consecutive_failures_mark_the_runtime_as_down() {
+        let mut health = NodeHealth::default();
+        let down = [false, false, true, false, false, false, false, true].map(|passed| {
+            health.apply(HealthUpdate::Runtime(if passed { Ok(()) } else { Err("refused".into()) }));
+            health.runtime_down.is_some()
+        });
+        assert_eq!(down, [false, false, false, false, false, true, true, false]);
+    }
+}

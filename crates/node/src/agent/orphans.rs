@@ -1,0 +1,81 @@
+//! Schedules the removal of orphans: pods that have a sandbox or volumes on this node but are not bound to it (kubelet:
+//! `HandlePodCleanups`). Pure.
+use crate::limits::RELIST_EVERY;
+use std::collections::BTreeSet;
+
+#[derive(Debug, Default)]
+pub(crate) struct Orphans {
+    search_at: Option<u64>,
+    searching: bool,
+    /// The uids whose removal is running, or finished after the last search began.
+    removing: BTreeSet<String>,
+    finished: Vec<String>,
+}
+
+impl Orphans {
+    pub(crate) fn schedule_search(&mut self, at: u64) {
+        self.search_at = Some(self.search_at.map_or(at, |scheduled| scheduled.min(at)));
+    }
+
+    /// The time of the next search; `None` while one is running.
+    pub(crate) fn next_search(&self) -> Option<u64> {
+        self.search_at.filter(|_| !self.searching)
+    }
+
+    /// Marks a search as running if one is due, and returns whether it did.
+    pub(crate) fn begin_search(&mut self, now: u64) -> bool {
+        let due = self.next_search().is_some_and(|at| at <= now);
+        if due {
+            (self.search_at, self.searching) = (None, true);
+            self.finished.drain(..).for_each(|uid| _ = self.removing.remove(&uid));
+        }
+        due
+    }
+
+    /// Returns the pods to remove now. `is_bound` protects pods that were bound to this node during the search.
+    pub(crate) fn finish_search(
+        &mut self,
+        found: Result<BTreeSet<String>, String>,
+        is_bound: impl Fn(&str) -> bool,
+        now: u64,
+    ) -> Vec<String> {
+        self.searching = false;
+        if let Err(error) = &found {
+            tracing::warn!(error, "listing pods to find orphans failed; will retry");
+            self.schedule_search(now + RELIST_EVERY);
+        }
+        found.into_iter().flatten().filter(|uid| !is_bound(uid) && self.removing.insert(uid.clone())).collect()
+    }
+
+    pub(crate) fn finish_removal(&mut self, uid: &str, result: Result<(), String>, now: u64) {
+        self.finished.push(uid.to_owned());
+        match result {
+            Ok(()) => tracing::info!(uid, "removed a pod that is not assigned to this node"),
+            Err(error) => {
+                tracing::warn!(uid, error, "removing a pod that is not assigned to this node failed; will retry");
+                self.schedule_search(now + RELIST_EVERY);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unbound_pods_are_removed_and_failures_are_retried() {
+        let search = |orphans: &mut Orphans, now| {
+            assert!(orphans.begin_search(now));
+            orphans.finish_search(Ok(["new".into(), "old".into()].into()), |uid| uid == "new", now)
+        };
+        let mut orphans = Orphans::default();
+        orphans.schedule_search(0);
+        assert_eq!(search(&mut orphans, 0), ["old"]);
+        orphans.schedule_search(0);
+        assert!(search(&mut orphans, 0).is_empty(), "the removal is still running");
+        orphans.finish_removal("old", Err("busy".into()), 0);
+        assert!(!orphans.begin_search(RELIST_EVERY - 1));
+        assert_eq!(search(&mut orphans, RELIST_EVERY), ["old"]);
+    }
+}

@@ -1,0 +1,66 @@
+//! Calls that hang and resources that run low on a simulated node.
+use node::agent::pressure::{FreeResources, ResourceMeter};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The interval at which a hanging call checks whether it may continue.
+const POLL_EVERY: Duration = Duration::from_millis(100);
+
+/// A handle that the adapters of one node share. By default nothing hangs and no resource is low.
+#[derive(Clone, Default)]
+pub struct HostFaults(Arc<Mutex<ActiveHostFaults>>);
+
+#[derive(Default)]
+pub(crate) struct ActiveHostFaults {
+    pub(crate) hanging: Vec<HostCall>,
+    /// The time between a listing's snapshot of the containers and its return.
+    pub(crate) listing_delay: Option<Duration>,
+    pub(crate) free: FreeResources,
+}
+
+/// A call that can hang.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum HostCall {
+    /// The pull of this image.
+    Pull(String),
+    /// The setup or refresh of the volumes of the pod with this name.
+    Mount(String),
+    /// The listing of the pod with this uid.
+    ListPod(String),
+    /// Any listing of containers or images.
+    List,
+}
+
+impl HostFaults {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ActiveHostFaults> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits as long as the call hangs.
+    pub(crate) async fn wait(&self, call: HostCall) {
+        while self.lock().hanging.contains(&call) {
+            rt::sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Delays the return of a listing.
+    pub(crate) async fn delay_listing(&self, uid: Option<&str>) {
+        self.wait(HostCall::List).await;
+        if let Some(uid) = uid {
+            self.wait(HostCall::ListPod(uid.into())).await;
+        }
+        let delay = self.lock().listing_delay;
+        if let Some(delay) = delay {
+            rt::sleep(delay).await;
+        }
+    }
+}
+
+impl ResourceMeter for HostFaults {
+    fn measure(&self) -> FreeResources {
+        self.lock().free
+    }
+}
+
+#[cfg(test)]
+mod tests;

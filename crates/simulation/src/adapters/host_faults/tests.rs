@@ -1,0 +1,185 @@
+//! Tests the production agent in a simulated cluster while calls hang or resources run low. All times are virtual.
+use super::HostCall;
+use crate::adapters::machine::Machine;
+use crate::harness::Harness;
+use crate::harness::addresses::CLIENTS;
+use crate::harness::api_client::{Client, Told};
+use crate::run::form;
+use crate::scenario::Scenario;
+use crate::scenario::file::ScenarioFile;
+use crate::world::World;
+use crate::world::trace::Node;
+use crate::world::watchdog::fresh;
+use node::agent::pressure::{Availability, FreeResources};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const SCENARIO: &str = "members 3\nnodes 2\nmachine pull 50ms work 5ms failing 0 crashing 0\nfaults none";
+const RUN_NANOS_MAX: u64 = 1_000_000_000_000;
+
+/// A cluster whose node `n1` runs on `machine`.
+struct TestCluster {
+    harness: Harness,
+    client: Client,
+    machine: Machine,
+}
+
+fn simulate<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F) {
+    let run = move || {
+        let scenario = Scenario::drawn(1, &ScenarioFile::read(SCENARIO).expect("the scenario is valid"));
+        let world = World::new(scenario.seed, scenario.order);
+        let harness = Harness::new(&world, &scenario);
+        let (passed, result) = tokio::sync::mpsc::unbounded_channel();
+        world.spawn_on(Node::default(), "test", async move {
+            form(&harness, 2).await.expect("the cluster forms");
+            let client = Client::new(&harness.addresses, Node(CLIENTS + 1), &harness.apis(), &harness.speech);
+            test(TestCluster { machine: harness.machines()["n1"].clone(), client, harness }).await;
+            passed.send(()).expect("the receiver outlives the world");
+        });
+        world.run(RUN_NANOS_MAX, |_| result.is_closed());
+        let panics = world.panics();
+        world.enter(|| world.clear());
+        (!result.is_empty(), panics)
+    };
+    let (passed, panics) = fresh(1, run).expect("the simulation ends");
+    assert!(passed && panics.is_empty(), "{panics:?}");
+}
+
+impl TestCluster {
+    async fn create(&mut self, resource: &str, object: Value) {
+        let response = self.client.ask("POST", &format!("/api/v1/namespaces/default/{resource}"), object).await;
+        assert!(matches!(response, Told::Answer(201, _)), "{response:?}");
+    }
+
+    /// Creates a pod on `n1` with two containers. Its image and its optional ConfigMap have the pod's name.
+    async fn create_pod(&mut self, name: &str) {
+        let containers = ["a", "b"].map(|container| json!({"name": container, "image": name}));
+        let volume = json!({"name": "v", "configMap": {"name": name, "optional": true}});
+        let spec = json!({"nodeName": "n1", "containers": containers, "volumes": [volume]});
+        self.create("pods", json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})).await;
+    }
+
+    fn get(&self, resource: &str, namespace: &str, name: &str) -> Value {
+        let view = self.harness.view().expect("the cluster has a leader");
+        view.get(resource, namespace, name).map(|object| object.value()).unwrap_or_default()
+    }
+
+    fn is_running(&self, pod: &str) -> bool {
+        self.get("pods", "default", pod)["status"]["phase"] == "Running"
+    }
+
+    fn condition(&self, kind: &str) -> Value {
+        let node = self.get("nodes", "", "n1");
+        let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+        conditions.find(|condition| condition["type"] == kind).cloned().unwrap_or_default()
+    }
+
+    fn has_taint(&self, name: &str) -> bool {
+        let node = self.get("nodes", "", "n1");
+        let mut taints = node["spec"]["taints"].as_array().into_iter().flatten();
+        taints.any(|taint| taint["key"] == format!("node.kubernetes.io/{name}"))
+    }
+}
+
+async fn sleep(seconds: u64) {
+    rt::sleep(Duration::from_secs(seconds)).await;
+}
+
+#[test]
+fn a_pod_starts_within_five_seconds_while_a_pull_a_mount_and_a_listing_hang() {
+    simulate(|mut cluster| async move {
+        cluster.create_pod("old").await;
+        sleep(5).await;
+        assert!(cluster.is_running("old"));
+        let uid = cluster.get("pods", "default", "old")["metadata"]["uid"].as_str().expect("a pod has a uid").into();
+        cluster.machine.faults().lock().hanging = vec![
+            HostCall::Pull("pulling".into()),
+            HostCall::Mount("mounting".into()),
+            HostCall::Mount("old".into()),
+            HostCall::ListPod(uid),
+        ];
+        cluster.create_pod("pulling").await;
+        cluster.create_pod("mounting").await;
+        // The new ConfigMap makes the agent refresh the volume of the running pod.
+        let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "old"}});
+        cluster.create("configmaps", config_map).await;
+        sleep(15).await;
+        cluster.create_pod("new").await;
+        sleep(5).await;
+        assert_eq!(["pulling", "mounting", "new"].map(|pod| cluster.is_running(pod)), [false, false, true]);
+        sleep(60).await;
+        assert_eq!(cluster.condition("Ready")["status"], "True");
+        cluster.machine.faults().lock().hanging.clear();
+        sleep(5).await;
+        assert!(cluster.is_running("pulling") && cluster.is_running("mounting"));
+    });
+}
+
+#[test]
+fn a_runtime_that_does_not_answer_makes_the_node_not_ready_within_a_minute() {
+    simulate(|mut cluster| async move {
+        cluster.machine.faults().lock().hanging = vec![HostCall::List];
+        sleep(60).await;
+        let ready = cluster.condition("Ready");
+        assert_eq!(ready["status"], "False");
+        assert_eq!(ready["message"], "container runtime is down: no answer within 5 s");
+        assert!(cluster.has_taint("not-ready"));
+        let node = cluster.get("nodes", "", "n1");
+        sleep(70).await;
+        assert_eq!(cluster.get("nodes", "", "n1"), node, "the Node is not rewritten while nothing changes");
+        cluster.machine.faults().lock().hanging.clear();
+        sleep(25).await;
+        assert!(cluster.condition("Ready")["status"] == "True" && !cluster.has_taint("not-ready"));
+        cluster.create_pod("new").await;
+        sleep(5).await;
+        assert!(cluster.is_running("new"));
+    });
+}
+
+#[test]
+fn stale_listings_start_nothing_twice() {
+    simulate(|mut cluster| async move {
+        cluster.machine.faults().lock().listing_delay = Some(Duration::from_secs(1));
+        cluster.create_pod("slow").await;
+        sleep(20).await;
+        assert!(cluster.is_running("slow"));
+        let sandboxes = cluster.machine.views(None);
+        assert_eq!((sandboxes.len(), cluster.machine.lives().len()), (1, 2));
+        assert_eq!(sandboxes[0].id, "s1", "the first sandbox was not replaced");
+    });
+}
+
+#[test]
+fn resource_pressure_taints_the_node_until_five_minutes_after_it_ends() {
+    simulate(|cluster| async move {
+        let pressures = |cluster: &TestCluster| {
+            ["Memory", "Disk", "PID"].map(|name| {
+                let active = cluster.condition(&format!("{name}Pressure"))["status"] == "True";
+                assert_eq!(cluster.has_taint(&format!("{}-pressure", name.to_lowercase())), active, "{name}");
+                active
+            })
+        };
+        let (faults, low) = (cluster.machine.faults(), Some(Availability { free: 1, total: 100 }));
+        faults.lock().free.disk_bytes = low;
+        sleep(15).await;
+        assert_eq!(pressures(&cluster), [false, true, false]);
+        faults.lock().free = FreeResources { memory_bytes: Some(1), disk_bytes: low, inodes: None, pids: low };
+        sleep(15).await;
+        faults.lock().free = FreeResources::default();
+        sleep(270).await;
+        assert_eq!(pressures(&cluster), [true; 3]);
+        sleep(60).await;
+        assert_eq!(pressures(&cluster), [false; 3]);
+    });
+}
+
+#[test]
+fn a_node_gets_only_its_own_dns_endpoint() {
+    simulate(|cluster| async move {
+        sleep(5).await;
+        assert!(cluster.get("endpointslices.discovery.k8s.io", "kube-system", "kube-dns-n2").is_object());
+        let (_, slices) = cluster.harness.services()["n1"].applied();
+        let names: Vec<&Value> = slices.iter().map(|slice| &slice["metadata"]["name"]).collect();
+        assert_eq!(names, ["kubernetes", "kube-dns-n1"]);
+    });
+}
