@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Runs the suites one after the other against one cluster, and sums up. A suite prints `ok STEP` and `not ok STEP`; a step that is
-listed in expected.tsv may fail, and must be struck from it once it passes. Standard library only."""
+"""Runs the suites in sequence against one cluster and prints a summary. A suite prints `ok STEP` and `not ok STEP`; a step that is
+listed in expected.tsv may fail, and must be removed from it once it passes. Standard library only."""
 import argparse
 import json
 import os
@@ -23,13 +23,13 @@ SUITES = {
     "node": ["node", str(HERE / "node/run.mjs")],
     "kube-rs": [str(WORK / "kube-rs/debug/compat-kube-rs")],
 }
-# Seconds a suite and the cluster's start may take.
-SUITE_PATIENCE = 300
-START_PATIENCE = 60
+# Timeouts in seconds.
+SUITE_TIMEOUT = 300
+START_TIMEOUT = 60
 
 
 class Cluster:
-    """A cluster of one member and one node, in a directory and at a port of its own; or the one of a kubeconfig."""
+    """A temporary cluster with one member and one node, or the existing cluster of --kubeconfig."""
 
     def __init__(self, arguments):
         self.up = None
@@ -39,21 +39,21 @@ class Cluster:
         self.rutter = os.environ["RUTTER"]
         self.home = tempfile.TemporaryDirectory(prefix="rutter-compat-")
         self.dir = Path(self.home.name) / "cluster"
-        self.said = Path(self.home.name) / "said"
+        self.output = Path(self.home.name) / "output"
         line = [self.rutter, "up", "--dir", str(self.dir), "--members", "1", "--api-port", str(arguments.port)]
-        with self.said.open("w") as out:
+        with self.output.open("w") as out:
             self.up = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=out, stderr=out)
         self.kubeconfig = str(self.dir / "kubeconfig")
-        end = time.monotonic() + START_PATIENCE
-        while "The cluster is up" not in self.said.read_text():
+        end = time.monotonic() + START_TIMEOUT
+        while "The cluster is up" not in self.output.read_text():
             if self.up.poll() is not None or time.monotonic() > end:
-                said = self.said.read_text()
+                output = self.output.read_text()
                 self.stop()
-                sys.exit(f"the cluster does not start: {said}")
+                sys.exit(f"the cluster does not start: {output}")
             time.sleep(0.2)
 
     def stop(self):
-        """Ends it and takes everything away."""
+        """Stops the temporary cluster and removes its pods and data."""
         if self.up:
             self.up.send_signal(signal.SIGINT)
             self.up.wait()
@@ -68,9 +68,9 @@ def expected():
 
 
 def run(name, kubeconfig, known):
-    """Runs a suite and prints what it prints; [(step, "ok" | "failed" | "expected" | "unexpected")]."""
+    """Runs a suite and relays its output. Returns [(step, "ok" | "failed" | "expected" | "unexpected")]."""
     environment = os.environ | {"KUBECONFIG": kubeconfig, "PYTHONUNBUFFERED": "1", "PYTHONDONTWRITEBYTECODE": "1"}
-    line = ["timeout", str(SUITE_PATIENCE), *SUITES[name]]
+    line = ["timeout", str(SUITE_TIMEOUT), *SUITES[name]]
     process = subprocess.Popen(line, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                                text=True, errors="replace")
     steps = []
@@ -84,22 +84,22 @@ def run(name, kubeconfig, known):
         reason = known.get((name, step))
         outcome = ("unexpected" if fine else "expected") if reason else ("ok" if fine else "failed")
         steps.append((step, outcome))
-        mark = {"expected": f" # expected: {reason}", "unexpected": " # passes: strike it from expected.tsv"}.get(outcome, "")
+        mark = {"expected": f" # expected: {reason}", "unexpected": " # passes: remove it from expected.tsv"}.get(outcome, "")
         print(line + mark, flush=True)
     code = process.wait()
     if code not in (0, 1) or (code == 1 and not any(outcome in ("failed", "expected") for _, outcome in steps)):
-        print(f"not ok the suite itself\n#   it ended with {code}")
+        print(f"not ok the suite itself\n#   it exited with {code}")
         steps.append(("the suite itself", "failed"))
     return steps
 
 
 def main():
-    """All suites, or those that are named."""
+    """Runs the named suites, or all of them."""
     parser = argparse.ArgumentParser(prog="scripts/compat", description="Stock clients against a cluster.")
     parser.add_argument("suites", nargs="*", metavar="SUITE", help=", ".join(SUITES))
-    parser.add_argument("--json", metavar="FILE", help="writes the results there, or to standard output if it is -")
-    parser.add_argument("--kubeconfig", help="a cluster that runs, instead of one of its own")
-    parser.add_argument("--port", type=int, default=23443, help="where the cluster of its own listens")
+    parser.add_argument("--json", metavar="FILE", help="write the results to FILE (- for standard output)")
+    parser.add_argument("--kubeconfig", help="use this existing cluster instead of starting one")
+    parser.add_argument("--port", type=int, default=23443, help="API port of the temporary cluster")
     arguments = parser.parse_args()
     unknown = set(arguments.suites) - set(SUITES)
     if unknown:
@@ -113,7 +113,7 @@ def main():
             results[name] = {"seconds": round(time.monotonic() - began, 1), "steps": [{"step": step, "outcome": outcome} for step, outcome in steps]}
     finally:
         cluster.stop()
-    print("== sum")
+    print("== summary")
     bad = 0
     for name, result in results.items():
         counts = {outcome: sum(step["outcome"] == outcome for step in result["steps"]) for outcome in ("ok", "failed", "expected", "unexpected")}

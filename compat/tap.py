@@ -1,4 +1,4 @@
-"""What every suite prints: one line a step, `ok NAME` or `not ok NAME` with `#` lines that say why. Ends the process with 1 if any
+"""The output format of all suites: one line per step, `ok NAME` or `not ok NAME` followed by `#` lines with the reason. Exits with 1 if any
 step failed. Standard library only."""
 import contextlib
 import os
@@ -11,7 +11,7 @@ FAILED = []
 
 
 def say(name, why=None):
-    """Tells of one step; `why` is text if it failed."""
+    """Reports one step. `why` is the reason if it failed."""
     print(f"not ok {name}" if why else f"ok {name}")
     if why:
         FAILED.append(name)
@@ -22,7 +22,7 @@ def say(name, why=None):
 
 @contextlib.contextmanager
 def step(name):
-    """A step fails by any exception; the suite goes on."""
+    """Any exception fails the step, and the suite continues."""
     try:
         yield
     except Exception as problem:  # noqa: BLE001: a failed step must not end the suite
@@ -35,13 +35,13 @@ def step(name):
 
 
 def equal(got, wanted):
-    """Fails with both."""
+    """Fails with both values if they differ."""
     if got != wanted:
         raise AssertionError(f"got {got!r}, wanted {wanted!r}")
 
 
 def eventually(what, check, seconds=30.0):
-    """Waits until `check` gives something; that."""
+    """Polls until `check` returns a true value, and returns it."""
     end = time.monotonic() + seconds
     while True:
         found = check()
@@ -53,5 +53,5 @@ def eventually(what, check, seconds=30.0):
 
 
 def done():
-    """The end of a suite."""
+    """Exits with 1 if any step failed."""
     sys.exit(1 if FAILED else 0)

@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
-"""Throughput and latency between pods of two hosts, beside a plain pair of links: both in one run, by the same program. The hosts are
+"""Measures throughput and latency between pods on two hosts, compared with a plain veth pair in the same run. The hosts are
 network namespaces on one switch, with a node each and a member on a third. Needs root, ip and nft. Prints one JSON object.
 Usage: bench-network.py RUTTER"""
 import json, os, socket, subprocess, sys, tempfile, time
 
-BYTES, ASKED, ROUNDS = 400 << 20, 5_000, 5
+BYTES, ECHOES, ROUNDS = 400 << 20, 5_000, 5
 
 
 def serve():
-    """Answers one connection after another: 'r' asks for bytes, 'l' for echoes."""
+    """Serves one connection at a time: 'r' requests bulk data, 'l' requests echoes."""
     server = socket.create_server(("0.0.0.0", 9000))
     block = b"x" * (1 << 20)
     while True:
@@ -24,18 +24,18 @@ def serve():
 
 
 def ask(address):
-    """MB/s of one stream, and microseconds of one echo at a time."""
+    """Prints the MB/s of one stream, and the p50 and p99 echo latency in microseconds."""
     client = socket.create_connection((address, 9000), 5)
     client.sendall(b"r")
-    place, start, got = bytearray(1 << 20), time.perf_counter(), 0
-    while count := client.recv_into(place):
+    buffer, start, got = bytearray(1 << 20), time.perf_counter(), 0
+    while count := client.recv_into(buffer):
         got += count
     rate = got / (time.perf_counter() - start) / 1e6
     client = socket.create_connection((address, 9000), 5)
     client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     client.sendall(b"l")
     took = []
-    for _ in range(ASKED):
+    for _ in range(ECHOES):
         start = time.perf_counter()
         client.sendall(b"x")
         client.recv(1)
@@ -48,8 +48,8 @@ def must(*words, **more):
     return subprocess.run(words, check=True, capture_output=True, text=True, **more).stdout
 
 
-def within(place, *words):
-    return ["nsenter", f"--net={place}", *words]
+def within(namespace, *words):
+    return ["nsenter", f"--net={namespace}", *words]
 
 
 def until(what, check):
@@ -61,11 +61,11 @@ def until(what, check):
 
 
 def hosts():
-    """Hosts that reach each other, by name; all is in namespaces of this process, and goes with it."""
+    """Creates the hosts and returns their namespace paths by name. They are removed when this process exits."""
     os.makedirs("/run/netns", exist_ok=True)
     must("mount", "-t", "tmpfs", "hosts", "/run/netns")
-    places = {name: f"/run/netns/{name}" for name in ["switch", "m1", "n1", "n2", "plain1", "plain2"]}
-    for name in places:
+    namespaces = {name: f"/run/netns/{name}" for name in ["switch", "m1", "n1", "n2", "plain1", "plain2"]}
+    for name in namespaces:
         must("ip", "netns", "add", name)
         must("ip", "-n", name, "link", "set", "lo", "up")
     must("ip", "-n", "switch", "link", "add", "lan", "type", "bridge")
@@ -79,23 +79,23 @@ def hosts():
     for number in [1, 2]:
         must("ip", "-n", f"plain{number}", "address", "add", f"10.202.0.{number}/24", "dev", "eth0")
         must("ip", "-n", f"plain{number}", "link", "set", "eth0", "up")
-    return places
+    return namespaces
 
 
-def pods(places, rutter, folder):
-    """A pod on each node: the inside of its network, and its address."""
+def pods(namespaces, rutter, folder):
+    """Runs a pod on each node and returns their network namespaces and addresses."""
     def start(name, *words):
         log = open(f"{folder}/{name}.log", "w")
-        command = within(places[name], rutter, *words, "--name", name, "--dir", f"{folder}/{name}")
+        command = within(namespaces[name], rutter, *words, "--name", name, "--dir", f"{folder}/{name}")
         subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         until(name, lambda: any(word in open(log.name).read() for word in ["serves the API", "runs pods"]))
 
     start("m1", "control", "--api", "10.201.0.1:6443", "--link", "10.201.0.1:6543", "--found")
     config = ["--kubeconfig", f"{folder}/m1/admin.kubeconfig"]
-    kubectl = within(places["m1"], os.path.join(os.path.dirname(rutter), "../tools/kubectl-1.35"), *config)
+    kubectl = within(namespaces["m1"], os.path.join(os.path.dirname(rutter), "../tools/kubectl-1.35"), *config)
     found = []
     for name in ["n1", "n2"]:
-        token = must(*within(places["m1"], rutter, "token", "--role", "node", *config))
+        token = must(*within(namespaces["m1"], rutter, "token", "--role", "node", *config))
         with open(f"{folder}/{name}.token", "w") as file:
             file.write(token)
         start(name, "node", "--join", "10.201.0.1:6543", "--token-file", file.name)
@@ -108,9 +108,9 @@ def pods(places, rutter, folder):
 
 
 def measure(rutter, folder):
-    places = hosts()
-    (client, _), (server, address) = pods(places, rutter, folder)
-    kinds = {"pods of two hosts": (client, server, address), "a plain pair of links": (places["plain1"], places["plain2"], "10.202.0.2")}
+    namespaces = hosts()
+    (client, _), (server, address) = pods(namespaces, rutter, folder)
+    kinds = {"pods of two hosts": (client, server, address), "a plain veth pair": (namespaces["plain1"], namespaces["plain2"], "10.202.0.2")}
     results = {name: [] for name in kinds}
     for _, server, _ in kinds.values():
         subprocess.Popen(within(server, sys.executable, __file__, "serve"))
@@ -130,7 +130,7 @@ match sys.argv[1:]:
     case ["measure", rutter, folder]:
         measure(rutter, folder)
     case [rutter]:
-        # Processes and mounts end with these namespaces, whatever happens.
+        # These namespaces guarantee that all processes and mounts are cleaned up.
         apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
         with tempfile.TemporaryDirectory() as folder:
             measured = subprocess.run([*apart, sys.executable, __file__, "measure", os.path.abspath(rutter), folder])

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""bench.py RUTTER PAGE: runs every row of the benchmark table and writes the page. A row that cannot be run ends it.
-bench.py RUTTER - : prints the rows of simulated clusters alone."""
+"""bench.py RUTTER PAGE: runs all benchmarks and writes the page. Stops at the first benchmark that fails.
+bench.py RUTTER - : prints only the simulation table."""
 import json
 import os
 import platform
@@ -33,7 +33,7 @@ def table(head, rows):
 
 
 def spread(found, name):
-    """The median over the rounds, with the least and the most."""
+    """The median over the rounds, with minimum and maximum."""
     middle, least, most = found[name], found.get(name + "_min"), found.get(name + "_max")
     return f"{middle:,}" if least is None or middle is None else f"{middle:,} ({least:,} to {most:,})"
 
@@ -45,8 +45,8 @@ def aim(words, value, met):
 COLUMNS = ["ops/s", "p50 us", "p99 us", "CPU us/op", "aim"]
 
 
-def cells(found, told=""):
-    return [spread(found, "ops_per_second"), f"{found['p50_us']:,}", spread(found, "p99_us"), spread(found, "cpu_us_per_op"), told]
+def cells(found, verdict=""):
+    return [spread(found, "ops_per_second"), f"{found['p50_us']:,}", spread(found, "p99_us"), spread(found, "cpu_us_per_op"), verdict]
 
 
 def log_rows():
@@ -55,13 +55,13 @@ def log_rows():
         found = run("bench", "log", "--peer", "etcd", "--clients", str(clients), "--size", "1024")
         rows += [[clients, system, *cells(found[system])] for system in ("rutter", "etcd")]
         cpu, p99 = found["cpu_ratio"], found["p99_ratio"]
-        told = "; ".join([aim("a tenth of etcd's CPU", cpu, cpu >= 10), aim("p99 no worse", p99, p99 >= 1)]) if clients == 64 else ""
-        rows.append([clients, "ratio", found["throughput_ratio"], "", p99, cpu, told])
+        verdict = "; ".join([aim("a tenth of etcd's CPU", cpu, cpu >= 10), aim("p99 no worse", p99, p99 >= 1)]) if clients == 64 else ""
+        rows.append([clients, "ratio", found["throughput_ratio"], "", p99, cpu, verdict])
     return rows
 
 
 class Cluster:
-    """Three members and no node, by the command a user would type."""
+    """Three members and no node, started with `rutter up`."""
 
     def __enter__(self):
         self.dir = tempfile.TemporaryDirectory(dir=os.getcwd(), prefix=".rutter-bench-")
@@ -86,7 +86,7 @@ class Cluster:
         return run("bench", "api", *arguments, "--kubeconfig", self.kubeconfig)
 
 
-# The loads of 64 clients, with the CPU in microseconds that all members may use for one.
+# The operations measured with 64 clients, and the target for all members' CPU microseconds per operation.
 LOADS = [
     ("create", "create 1 KiB", 130),
     ("update", "update 1 KiB", None),
@@ -120,12 +120,12 @@ def api_rows(cluster):
 
 
 def watch_rows(cluster):
-    """First in its cluster: later the members have free memory, and an idle watcher seems to need none."""
+    """Must run first: later the members reuse freed memory, and an idle watcher would appear to need none."""
     own, shared = (cluster.bench("--operation", "watch", "--watchers", "1000", "--rate", "20", "--http", http)["watch"] for http in "12")
     cpu, p99, each = shared["cpu_us_per_op"], own["p99_us"], own["resident_per_watcher_bytes"]
-    told = "; ".join([aim("p99 under 250 ms", p99, p99 < 250_000), aim(f"an idle watcher under 48 KiB ({each / 1024:.0f})", each, each < 48 * 1024)])
+    verdict = "; ".join([aim("p99 under 250 ms", p99, p99 < 250_000), aim(f"an idle watcher under 48 KiB ({each / 1024:.0f})", each, each < 48 * 1024)])
     return [
-        ["1,000 watchers, 20 changes/s (an operation is a delivered event)", *cells(own, told)],
+        ["1,000 watchers, 20 changes/s (an operation is a delivered event)", *cells(own, verdict)],
         ["the same on 8 HTTP/2 connections", *cells(shared, "; ".join(aim(f"{most} us an event", cpu, cpu and cpu <= most) for most in (9, 5)))],
     ]
 
@@ -138,8 +138,8 @@ def dns_rows():
 def failover_rows():
     found = run("bench", "failover", "--kills", "10")
     wrong = found["events_missed"] + found["events_twice"]
-    told = "; ".join([aim("nothing lost, nothing twice", wrong, wrong + found["lost"] == 0), aim("longest gap under 500 ms", found["gap_ms_longest"], found["gap_ms_longest"] < 500)])
-    return [[found["kills"], f"{found['acknowledged']:,}", found["lost"], wrong, found["gap_ms_median"], found["gap_ms_longest"], told]]
+    verdict = "; ".join([aim("nothing lost, nothing twice", wrong, wrong + found["lost"] == 0), aim("longest gap under 500 ms", found["gap_ms_longest"], found["gap_ms_longest"] < 500)])
+    return [[found["kills"], f"{found['acknowledged']:,}", found["lost"], wrong, found["gap_ms_median"], found["gap_ms_longest"], verdict]]
 
 
 def state_rows():
@@ -157,7 +157,7 @@ def state_rows():
 
 
 def network_rows():
-    """Pods of two hosts beside a plain pair of links; without root there are neither."""
+    """Pods on two hosts compared with a plain veth pair. Needs root."""
     if os.geteuid() != 0:
         return []
     script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "bench-network.py")
@@ -181,7 +181,7 @@ def machine():
 
 
 def simulated(*arguments):
-    """A sweep on one core: virtual seconds and runs, by seconds of the processor."""
+    """Runs a sweep on one core. Returns virtual seconds, runs, steps and CPU seconds."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     found = run("simulate", "--threads", "1", *arguments)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -193,18 +193,18 @@ def simulation_rows():
     quiet, storm = "simulation/scenarios/quiet.txt", "simulation/scenarios/storm.txt"
     rows = []
     kinds = [
-        ("little happens, 10 nodes", ["--scenario", quiet, "--runs", "1"], 300),
-        ("the full storm, 10 nodes", ["--scenario", storm, "--runs", "6"], 60),
+        ("mostly idle, 10 nodes", ["--scenario", quiet, "--runs", "1"], 300),
+        ("all faults, 10 nodes", ["--scenario", storm, "--runs", "6"], 60),
         ("the standard scenario, 3 nodes", ["--runs", "20"], None),
-        ("little happens, 100 nodes", ["--scenario", quiet, "--nodes", "100", "--for", "1m", "--runs", "1"], None),
+        ("mostly idle, 100 nodes", ["--scenario", quiet, "--nodes", "100", "--for", "1m", "--runs", "1"], None),
     ]
     for name, arguments, wanted in kinds:
         seconds, runs, steps, cpu = simulated(*arguments)
         speed, minute = seconds / cpu, 60 * runs / cpu
-        told = aim(f"{wanted} virtual s a second", speed, speed >= wanted) if wanted else ""
+        verdict = aim(f"{wanted} virtual s a second", speed, speed >= wanted) if wanted else ""
         if name.startswith("the standard"):
-            told = aim("60 runs a minute", minute, minute >= 60)
-        rows.append([name, runs, round(seconds), f"{steps:,}", f"{cpu:.1f}", f"{speed:,.0f}", f"{minute:,.0f}", told])
+            verdict = aim("60 runs a minute", minute, minute >= 60)
+        rows.append([name, runs, round(seconds), f"{steps:,}", f"{cpu:.1f}", f"{speed:,.0f}", f"{minute:,.0f}", verdict])
     return rows
 
 
@@ -218,17 +218,17 @@ def main():
         print(simulation())
         return
     text = "# Benchmarks\n\n`make bench` wrote this page on " + time.strftime("%Y-%m-%d") + ": " + machine() + ".\n\n"
-    text += "Servers, load and disk share these cores, and shared machines lie about rates: the steady figure is the servers' CPU time per operation, summed over all server processes. Rounds of Rutter and its peer alternate within one run, and who goes first changes; figures are medians of rounds, with the least and the most in brackets; ratios are the peer's figure by Rutter's (throughput: Rutter's by the peer's), so above 1 is in Rutter's favour. [profile.md](profile.md) says what bounds what is missed.\n\n"
-    text += "## Through the log: three members, fsync on, 1 KiB, without HTTP\n\nEach write is a new key, asked of the leader. Rutter's load runs inside the leader's process (so its own cost is counted as Rutter's); etcd's comes over gRPC.\n\n"
+    text += "Servers, load generator and disk share these cores, so rates vary between runs. The stable figure is CPU time per operation, summed over all server processes. Rounds of Rutter and etcd alternate within one run, in changing order. Figures are medians over the rounds, with minimum and maximum in brackets. A ratio above 1 favours Rutter. [profile.md](profile.md) explains the missed aims.\n\n"
+    text += "## Through the log: three members, fsync on, 1 KiB, without HTTP\n\nEach write is a new key, sent to the leader. Rutter's load runs inside the leader's process (so its own cost is counted as Rutter's); etcd's comes over gRPC.\n\n"
     text += table(["clients", "system", *COLUMNS], log_rows())
-    text += "## Over HTTPS: three members, the leader asked\n\nThe load asks as a service account whom RBAC allows just this, with its token; every request is remembered by an audit policy of level Metadata. Each client has an HTTP/1.1 connection of its own unless the row says otherwise.\n\n"
+    text += "## Over HTTPS: three members, requests to the leader\n\nClients use the token of a service account with minimal RBAC permissions. Every request is audited at level Metadata. Each client has its own HTTP/1.1 connection unless the row says otherwise.\n\n"
     with Cluster() as cluster:
         text += table(["load", *COLUMNS], watch_rows(cluster) + api_rows(cluster))
     text += "## Leader killed (kill -9) under 16 writers, three members\n\nA gap is the longest time between two acknowledgements around a kill.\n\n"
     text += table(["kills", "acknowledged", "lost", "events twice or missed", "median gap ms", "longest gap ms", "aim"], failover_rows())
     text += "## 100,000 objects of 1 KiB, one member\n\n"
     text += table(["figure", "value", "aim"], state_rows())
-    text += "## Names of Services\n\nOne node's name server, asked over UDP on loopback. CoreDNS was not run here: its figures are those of `Scaling_CoreDNS.md` in coredns/deployment, measured over a network on an older machine with two cores (n1-standard-2).\n\n"
+    text += "## Names of Services\n\nOne node's DNS server, queried over UDP on loopback. CoreDNS was not run here: its figures are those of `Scaling_CoreDNS.md` in coredns/deployment, measured over a network on an older machine with two cores (n1-standard-2).\n\n"
     text += table(["server", *COLUMNS[:-1]], dns_rows())
     text += "## Between pods of two hosts\n\nOne stream of 400 MB, then echoes of one byte, through the tunnel; the hosts are network namespaces on one switch.\n\n"
     text += table(["between", "MB/s", "echo p50 us", "echo p99 us"], network_rows())

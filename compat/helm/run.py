@@ -19,7 +19,7 @@ PATIENCE = 90
 
 
 def run(*line, fails=False):
-    """What it prints; both outputs in the error."""
+    """Returns the command's output. An error includes stdout and stderr."""
     process = subprocess.run(["timeout", str(PATIENCE), *map(str, line)], env=os.environ | {"HOME": HOME.name}, stdin=subprocess.DEVNULL,
                              capture_output=True, text=True, check=False)
     if (process.returncode != 0) != fails:
@@ -70,7 +70,7 @@ def life(title, release):
         release.do(f"upgrade {name} {chart} --set replicas=2,greeting=hello --wait --timeout 60s", *more)
         equal(release.deployment(), (2, "hello"))
         equal(release.hooks(), ["post-install", "post-upgrade", "pre-install", "pre-upgrade"])
-    with step(f"{title}: an upgrade that fails goes back by itself"):
+    with step(f"{title}: a failed upgrade is rolled back automatically"):
         flag = "--rollback-on-failure" if "v4" in run(release.helm, "version", "--short") else "--atomic"
         release.do(f"upgrade {name} {chart} --set broken=true {flag} --timeout 8s", *more, fails=True)
         eventually("as before", lambda: release.deployment() == (2, "hello"))

@@ -1,4 +1,4 @@
-// What the parts of this suite share: the client, the steps as the other suites print them, and waiting.
+// Shared by this suite: the client, step reporting in the common format, and polling.
 import assert from 'node:assert/strict';
 import { pathToFileURL } from 'node:url';
 
@@ -12,7 +12,7 @@ export const equal = assert.deepStrictEqual;
 
 let failed = false;
 
-/** A step fails by what it throws; the suite goes on. */
+/** Any exception fails the step, and the suite continues. */
 export async function step(name, work) {
   try {
     let timer;
@@ -26,14 +26,14 @@ export async function step(name, work) {
   }
 }
 
-/** The end of the suite. */
+/** Exits with 1 if any step failed. */
 export function done() {
   process.exit(failed ? 1 : 0);
 }
 
 export const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 
-/** Waits until `check` gives something; that. */
+/** Polls until `check` returns a true value, and returns it. */
 export async function eventually(what, check, seconds = 30) {
   const end = Date.now() + seconds * 1000;
   for (;;) {

@@ -2,7 +2,7 @@
 import { PassThrough, Readable } from 'node:stream';
 import { config, core, equal, eventually, k8s, step } from './common.mjs';
 
-/** A stream that remembers. */
+/** A writable stream that collects its data. */
 function collector() {
   const stream = new PassThrough();
   stream.text = '';
@@ -44,7 +44,7 @@ export async function run(namespace) {
   });
   await step('port-forward', async () => {
     const out = collector();
-    // It stays open: at the end of its input this client closes the socket, and reads no answer.
+    // Keep the input open: when it ends, this client closes the socket without reading the response.
     const request = new PassThrough();
     request.write('GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
     const socket = await new k8s.PortForward(config).portForward(namespace, 's', [8080], out, null, request);

@@ -16,12 +16,12 @@ export async function run(namespace) {
     abort.abort();
     await eventually('it ended', () => ended);
   });
-  await step('watch ends at its time', async () => {
+  await step('watch ends at its timeout', async () => {
     let ended = false;
     await new k8s.Watch(config).watch(path, { timeoutSeconds: 1 }, () => {}, () => { ended = true; });
     await eventually('it ended', () => ended, 5);
   });
-  await step('watch from a version too old or none', async () => {
+  await step('watch from an expired or invalid version', async () => {
     const told = [];
     let problem;
     await new k8s.Watch(config).watch(path, { resourceVersion: 'x', timeoutSeconds: 1 }, (kind, one) => told.push([kind, one]), (why) => { problem = why; });
@@ -32,7 +32,7 @@ export async function run(namespace) {
     const informer = k8s.makeInformer(config, path, list, 'informed=yes');
     const told = [];
     for (const verb of ['add', 'update', 'delete']) informer.on(verb, (one) => told.push(`${verb} ${one.metadata.name}`));
-    // The client itself reports its own stopping so.
+    // The client reports its own stop as this error.
     informer.on('error', (problem) => { if (problem?.name !== 'AbortError') told.push(`error ${problem}`); });
     await make('i1');
     await informer.start();

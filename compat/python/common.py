@@ -1,4 +1,4 @@
-"""What the Python suites share: a namespace of their own, and errors that are wanted."""
+"""Shared by the Python suites: namespaces, test objects and expected errors."""
 import json
 import sys
 from pathlib import Path
@@ -16,7 +16,7 @@ core = client.CoreV1Api()
 
 
 def refused(code, reason, call, *arguments, **more):
-    """The message of a call that must be refused so."""
+    """Asserts that the call fails as expected, and returns the error message."""
     try:
         call(*arguments, **more)
     except ApiException as problem:
@@ -43,7 +43,7 @@ def pod(name, command=None):
 
 
 def raw(method, path, body=None, **headers):
-    """(status, headers, JSON or text) of one request, as it is."""
+    """(status, headers, JSON or text) of one raw request."""
     pool = core.api_client.rest_client.pool_manager
     url = core.api_client.configuration.host + path
     headers = {name.replace("_", "-"): text for name, text in headers.items()}

@@ -22,7 +22,7 @@ CRD = {
 
 
 def run(ns):
-    """All of it."""
+    """Runs all steps of this module."""
     dynamic = DynamicClient(client.ApiClient())
     built_in(dynamic, ns)
     custom(dynamic, ns)
@@ -56,7 +56,7 @@ def built_in(dynamic, ns):
 
 
 def custom(dynamic, ns):
-    """A kind that is defined meanwhile."""
+    """A custom kind that is defined after the client has started."""
     definitions = client.ApiextensionsV1Api()
     if CRD["metadata"]["name"] in [one.metadata.name for one in definitions.list_custom_resource_definition().items]:
         definitions.delete_custom_resource_definition(CRD["metadata"]["name"])
@@ -72,13 +72,13 @@ def custom(dynamic, ns):
     ships = dynamic.resources.get(api_version="compat.rutter.dev/v1", kind="Ship")
     def ship(called, **spec):
         return {"apiVersion": "compat.rutter.dev/v1", "kind": "Ship", "metadata": {"name": called}, "spec": spec}
-    with step("custom: defaults, and fields that are not known go"):
+    with step("custom: defaulting and pruning"):
         got = ships.create(body=ship("ann", name="Ann", other=1), namespace=ns).to_dict()
         equal((got["spec"], got["metadata"]["generation"]), ({"name": "Ann", "masts": 1}, 1))
     with step("custom: what the schema refuses"):
         status = refused(422, "Invalid", ships.create, body=ship("bad", name="x", masts=0), namespace=ns)
         equal(sorted(cause["field"] for cause in status["details"]["causes"]), ["spec.masts", "spec.name"])
-    with step("custom: status is apart, and moves no generation"):
+    with step("custom: a status update does not change the generation"):
         ships.status.patch(name="ann", namespace=ns, body={"status": {"at": "sea"}, "spec": {"name": "No"}}, content_type="application/merge-patch+json")
         got = ships.get(name="ann", namespace=ns).to_dict()
         equal((got["status"], got["spec"]["name"], got["metadata"]["generation"]), ({"at": "sea"}, "Ann", 1))
@@ -106,7 +106,7 @@ def custom(dynamic, ns):
 
 
 def election(ns):
-    """Two that want to lead: one does, and renews; the other waits."""
+    """Of two candidates, one becomes leader and renews the lease while the other waits."""
     with step("leader election by Lease"):
         led, halt = [], {}
         def stand(name):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A stock kopf operator: a kind of its own, finalizers, handlers, status, timers, daemons, events, indexes, and leadership (peering
+"""A stock kopf operator: a custom kind, finalizers, handlers, status, timers, daemons, events, indexes, and leadership (peering
 off). The operator runs in a thread; the suite is its user."""
 import asyncio
 import logging
@@ -26,7 +26,7 @@ definitions = client.ApiextensionsV1Api()
 
 @kopf.on.startup()
 def startup(settings, **_):
-    """As short as possible, so that watches are renewed within the suite."""
+    """Short timeouts, so that watches reconnect during the suite."""
     settings.watching.server_timeout = 4
     settings.posting.level = logging.INFO
     settings.persistence.finalizer = "kopf.rutter.dev/hold"
@@ -34,7 +34,7 @@ def startup(settings, **_):
 
 @kopf.on.create(GROUP, VERSION, PLURAL)
 def created(spec, name, body, patch, **_):
-    """Makes a child and says so in the status."""
+    """Creates a child and records it in the status."""
     told.append(("created", name))
     child = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-child"}, "data": {"watts": str(spec.get("watts"))}}
     kopf.adopt(child)
@@ -45,7 +45,7 @@ def created(spec, name, body, patch, **_):
 
 @kopf.on.update(GROUP, VERSION, PLURAL, field="spec.watts")
 def updated(name, old, new, namespace, retry, **_):
-    """Fails once, to be tried again."""
+    """Fails once, to test retries."""
     if retry == 0:
         raise kopf.TemporaryError("once more", delay=0.5)
     told.append(("updated", name, old, new))
@@ -54,7 +54,7 @@ def updated(name, old, new, namespace, retry, **_):
 
 @kopf.on.delete(GROUP, VERSION, PLURAL)
 def deleted(name, **_):
-    """Holds the object until it ran."""
+    """kopf's finalizer blocks deletion until this handler has run."""
     told.append(("deleted", name))
 
 
@@ -66,13 +66,13 @@ def event(event, name, **_):
 
 @kopf.timer(GROUP, VERSION, PLURAL, interval=1.0)
 def tick(status, patch, **_):
-    """Counts in the status."""
+    """Increments a counter in the status."""
     patch.status["ticks"] = status.get("ticks", 0) + 1
 
 
 @kopf.index(GROUP, VERSION, PLURAL)
 def watts(name, spec, **_):
-    """In memory."""
+    """An in-memory index."""
     return {spec.get("watts"): name}
 
 
@@ -82,12 +82,12 @@ def operator(stop, ready):
 
 
 def lamp(name):
-    """The object as it is."""
+    """The current object."""
     return objects.get_namespaced_custom_object(GROUP, VERSION, NAMESPACE, PLURAL, name)
 
 
 def start():
-    """Runs the operator; what ends it."""
+    """Starts the operator and returns its stop event and thread."""
     stop, ready = threading.Event(), threading.Event()
     thread = threading.Thread(target=operator, args=(stop, ready), daemon=True)
     thread.start()
@@ -110,7 +110,7 @@ def watches():
 
 
 def fresh():
-    """Nothing of an earlier run."""
+    """Removes the objects of an earlier run."""
     for one in definitions.list_custom_resource_definition().items:
         if one.metadata.name == f"{PLURAL}.{GROUP}":
             for item in objects.list_cluster_custom_object(GROUP, VERSION, PLURAL)["items"]:
@@ -122,7 +122,7 @@ def fresh():
 
 
 def lives():
-    """One lamp from its making to its end."""
+    """One lamp from creation to deletion."""
     with step("the create handler ran; its result is in the status"):
         make("one", watts=40)
         eventually("the result", lambda: lamp("one").get("status", {}).get("created") == {"child": "one-child"})
@@ -147,7 +147,7 @@ def lives():
         first = eventually("it ticks", lambda: lamp("one").get("status", {}).get("ticks"))
         eventually("it goes on", lambda: lamp("one")["status"]["ticks"] > first + 1)
         equal(lamp("one")["metadata"]["generation"], 2)
-    with step("the delete handler ran before the object went, and the child went with it"):
+    with step("the delete handler ran, then the object and its child were deleted"):
         objects.delete_namespaced_custom_object(GROUP, VERSION, NAMESPACE, PLURAL, "one")
         eventually("it is gone", lambda: not objects.list_namespaced_custom_object(GROUP, VERSION, NAMESPACE, PLURAL)["items"])
         equal(told.count(("deleted", "one")), 1)
@@ -155,7 +155,7 @@ def lives():
 
 
 def built_in():
-    """Handlers of a kind that was there before."""
+    """Handlers of a built-in kind."""
     with step("events of a built-in kind, over watches that end and begin again"):
         body = common.config_map("plain")
         body["metadata"]["labels"] = {"lamp": "x"}
@@ -168,9 +168,9 @@ def built_in():
 
 
 def restart():
-    """What happens while no operator runs is handled by the next."""
+    """A restarted operator handles the changes that were made while it was stopped."""
     stop, thread = start()
-    with step("what was changed while the operator was away is handled"):
+    with step("changes made while the operator was stopped are handled"):
         make("two", watts=1)
         eventually("it is known", lambda: ("created", "two") in told)
         eventually("it is done", lambda: lamp("two").get("status", {}).get("created"))
@@ -195,7 +195,7 @@ logging.getLogger().setLevel(logging.ERROR)
 fresh()
 with step("define the kind while the operator watches for kinds"):
     stopper, runner = start()
-    # The operator passes over what is there when it begins to watch.
+    # The operator ignores objects that exist when its watch starts.
     eventually("it watches for kinds", lambda: 'resource="customresourcedefinitions"' in watches())
     definitions.create_custom_resource_definition(CRD)
     eventually("it is served", lambda: any(one.type == "Established" and one.status == "True" for one in

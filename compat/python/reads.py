@@ -4,7 +4,7 @@ from tap import equal, step
 
 
 def run(ns):
-    """All of it."""
+    """Runs all steps of this module."""
     discovery()
     selectors(ns)
     pages(ns)
@@ -12,7 +12,7 @@ def run(ns):
 
 
 def discovery():
-    """What the client asks before anything else."""
+    """Version and discovery."""
     with step("version"):
         version = client.VersionApi().get_code()
         assert version.major == "1" and version.minor.isdigit() and version.git_version.startswith("v1."), version
@@ -37,13 +37,13 @@ def discovery():
         equal((status, table["kind"], table["rows"][0]["object"]["kind"]), (200, "Table", "PartialObjectMetadata"))
         accept = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"
         equal(raw("GET", "/api/v1/nodes", Accept=accept)[2]["kind"], "PartialObjectMetadataList")
-    with step("a path that is not there"):
+    with step("an unknown path"):
         equal(raw("GET", "/apis/none.example.com/v1")[0], 404)
         equal(raw("DELETE", "/version")[0], 405)
 
 
-# Not of Kubernetes 1.35, but newer; what this client cannot read from any server, an event without eventTime; and
-# ComponentStatus, of which there is nothing to tell.
+# Skipped: kinds newer than Kubernetes 1.35; events without eventTime, which this client cannot read from any server;
+# and ComponentStatus.
 NEWER = {"AdmissionregistrationV1Api.list_mutating_admission_policy", "AdmissionregistrationV1Api.list_mutating_admission_policy_binding",
          "CertificatesV1Api.list_cluster_trust_bundle", "CertificatesV1Api.list_pod_certificate_request_for_all_namespaces",
          "ResourceV1Api.list_device_taint_rule", "StoragemigrationV1Api.list_storage_version_migration",
@@ -62,7 +62,7 @@ def lists(module):
             if named and "namespaced" not in call and "custom_object" not in call and f"{name}.{call}" not in NEWER:
                 try:
                     getattr(api, call)(limit=2)
-                except Exception as problem:  # noqa: BLE001: every one is told
+                except Exception as problem:  # noqa: BLE001: every failure is reported
                     wrong.append(f"{name}.{call}: {str(problem)[:200]}")
     if wrong:
         raise AssertionError("\n".join(wrong))
@@ -80,7 +80,7 @@ def selectors(ns):
         for text, wanted in [("n=1", ["l1"]), ("n==1", ["l1"]), ("n in (0,2)", ["l0", "l2"]), ("n,n notin (0,2)", ["l1", "l3"]),
                              ("n,!two", ["l2", "l3"]), ("even=true,n!=0", ["l2"]), ("n>1", ["l2", "l3"]), ("n<1", ["l0"])]:
             equal((text, names(label_selector=text)), (text, wanted))
-    with step("a label selector that is none"):
+    with step("an invalid label selector"):
         refused(400, "BadRequest", core.list_namespaced_config_map, ns, label_selector="n in (")
     with step("field selectors"):
         equal(names(field_selector="metadata.name=l2"), ["l2"])
@@ -94,7 +94,7 @@ def selectors(ns):
 
 def pages(ns):
     """limit and continue."""
-    with step("pages hold all, once, of one moment"):
+    with step("pages contain every object once, at one revision"):
         first = core.list_namespaced_config_map(ns, limit=2)
         core.create_namespaced_config_map(ns, config_map("zz-late"))
         seen, token, answer = [one.metadata.name for one in first.items], first.metadata._continue, first
@@ -106,9 +106,9 @@ def pages(ns):
             equal(answer.metadata.resource_version, first.metadata.resource_version)
         equal(seen, sorted(set(seen)))
         assert "zz-late" not in seen and "l3" in seen, seen
-    with step("no count of the rest with a selector"):
+    with step("no remainingItemCount with a selector"):
         equal(core.list_namespaced_config_map(ns, limit=1, label_selector="n").metadata.remaining_item_count, None)
-    with step("a token that is none"):
+    with step("an invalid continue token"):
         refused(400, "BadRequest", core.list_namespaced_config_map, ns, limit=2, _continue="nonsense")
     with step("a token and a resource version"):
         token = core.list_namespaced_config_map(ns, limit=1).metadata._continue
@@ -122,11 +122,11 @@ def versions(ns):
     core.patch_namespaced_config_map("v", ns, {"data": {"k": "new"}})
     def k(**how):
         return next(one.data["k"] for one in core.list_namespaced_config_map(ns, **how).items if one.metadata.name == "v")
-    with step("exactly then"):
+    with step("an exact version"):
         equal(k(resource_version=then, resource_version_match="Exact"), "old")
-    with step("exactly then, in pages"):
+    with step("an exact version, in pages"):
         equal(core.list_namespaced_config_map(ns, resource_version=then, limit=1).metadata.resource_version, then)
-    with step("not older than then, and any"):
+    with step("NotOlderThan, and any version"):
         equal(k(resource_version=then, resource_version_match="NotOlderThan"), "new")
         equal(k(resource_version="0") in ("old", "new"), True)
         assert core.list_namespaced_config_map(ns, resource_version="0").metadata.resource_version != "0"
@@ -137,6 +137,6 @@ def versions(ns):
     with step("a version of the future"):
         status = refused(504, "Timeout", core.list_namespaced_config_map, ns, resource_version="99999999999", resource_version_match="NotOlderThan")
         equal(status["details"]["causes"][0]["reason"], "ResourceVersionTooLarge")
-    with step("a version that is none"):
+    with step("an invalid version"):
         status, _, answer = raw("GET", f"/api/v1/namespaces/{ns}/configmaps?resourceVersion=x")
         equal((status in (400, 500), answer["kind"]), (True, "Status"))

@@ -1,4 +1,4 @@
-"""The WebSocket protocols of old, as browsers and the conformance tests open them. The pod `s` of `streams` runs."""
+"""The older WebSocket protocols, as browsers and the conformance tests use them. Needs the pod `s` from `streams`."""
 import base64
 import json
 
@@ -10,7 +10,7 @@ BEGIN = "/api/v1/namespaces"
 
 
 def run(ns):
-    """All of it."""
+    """Runs all steps of this module."""
     command = f"{BEGIN}/{ns}/pods/s/exec?command=rutter&command=--version&stdout=1&stderr=1"
     for protocol in ("v5.channel.k8s.io", "v4.channel.k8s.io", "channel.k8s.io"):
         with step(f"socket: exec by {protocol}"):
@@ -28,7 +28,7 @@ def run(ns):
     with step("socket: watch"):
         events = messages(f"{BEGIN}/{ns}/configmaps?watch=true&timeoutSeconds=1&fieldSelector=metadata.name=a", None)
         equal([json.loads(one)["type"] for one in events], ["ADDED"])
-    with step("socket: a protocol that is none is refused"):
+    with step("socket: an unknown protocol is rejected"):
         try:
             messages(command, "none.example.com")
         except websocket.WebSocketException:
@@ -37,7 +37,7 @@ def run(ns):
 
 
 def messages(path, protocol, most=100):
-    """What the server sends until it closes, or so many."""
+    """Reads messages until the server closes or the limit is reached."""
     how = core.api_client.configuration
     options = {"ca_certs": how.ssl_ca_cert, "certfile": how.cert_file, "keyfile": how.key_file}
     socket = websocket.WebSocket(sslopt=options)

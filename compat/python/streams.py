@@ -8,7 +8,7 @@ from tap import equal, eventually, step
 
 
 def run(ns):
-    """All of it."""
+    """Runs all steps of this module."""
     with step("a pod runs"):
         core.create_namespaced_pod(ns, pod("s"))
         eventually("it is ready", lambda: core.read_namespaced_pod("s", ns).status.phase == "Running", 60)
@@ -18,7 +18,7 @@ def run(ns):
 
 
 def logs(ns):
-    """What a pod printed."""
+    """Container logs."""
     with step("log"):
         text = eventually("it spoke", lambda: core.read_namespaced_pod_log("s", ns))
         assert "hello from pod s" in text, text
@@ -29,7 +29,7 @@ def logs(ns):
         for line in follow.stream(core.read_namespaced_pod_log, name="s", namespace=ns, follow=True):
             assert line.startswith("hello"), line
             follow.stop()
-    with step("log of a container that is not there"):
+    with step("log of a container that does not exist"):
         status = refused(400, "BadRequest", core.read_namespaced_pod_log, "s", ns, container="none")
         equal(status["message"], "container none is not valid for pod s")
 
@@ -48,7 +48,7 @@ def commands(ns):
         run_ = stream(connect, "s", ns, command=["none"], stdout=True, stderr=True, stdin=False, tty=False, _preload_content=False)
         run_.run_forever(timeout=20)
         equal(json.loads(run_.read_channel(3) or "{}").get("status", "Failure"), "Failure")
-    with step("exec in a pod that is not there"):
+    with step("exec in a pod that does not exist"):
         try:
             stream(connect, "none", ns, command=["x"], stdout=True)
             raise AssertionError("it was not refused")

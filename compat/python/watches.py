@@ -1,4 +1,4 @@
-"""Watches: from nothing, from a version, with a selector, streamed lists, bookmarks, and what is too old; the client's informer."""
+"""Watches: with and without a version, selectors, streaming lists, bookmarks, invalid versions, and the client's informer."""
 import json
 import logging
 import time
@@ -10,7 +10,7 @@ from tap import equal, eventually, step
 
 
 def run(ns):
-    """All of it."""
+    """Runs all steps of this module."""
     live(ns)
     streamed(ns)
     odd(ns)
@@ -25,7 +25,7 @@ def labelled(name, text):
 
 
 def live(ns):
-    """What happens is told, in order, once."""
+    """Each change is delivered once and in order."""
     start = core.list_namespaced_config_map(ns).metadata.resource_version
     core.create_namespaced_config_map(ns, labelled("w1", "yes"))
     core.patch_namespaced_config_map("w1", ns, {"data": {"a": "1"}})
@@ -38,7 +38,7 @@ def live(ns):
     with step("from a version: each change"):
         got = [kind for kind, one in events(resource_version=start) if one["metadata"]["name"] == "w1"]
         equal(got, ["ADDED", "MODIFIED", "MODIFIED", "MODIFIED", "DELETED"])
-    with step("a selector: what leaves it is deleted, what comes into it is added"):
+    with step("a selector: objects that stop matching are DELETED, those that start matching are ADDED"):
         got = events(resource_version=start, label_selector="watched=yes")
         equal([kind for kind, _ in got], ["ADDED", "MODIFIED", "DELETED", "ADDED", "DELETED"])
         numbers = [int(one["metadata"]["resourceVersion"]) for _, one in got]
@@ -46,24 +46,24 @@ def live(ns):
     with step("from the middle"):
         middle = got[1][1]["metadata"]["resourceVersion"]
         equal([kind for kind, _ in events(resource_version=middle, label_selector="watched=yes")], ["DELETED", "ADDED", "DELETED"])
-    with step("without a version, and from 0: what is there is added first"):
+    with step("without a version, and from 0: existing objects are ADDED first"):
         for how in ({}, {"resource_version": "0"}):
             got = [kind for kind, one in events(field_selector="metadata.name=a", **how)]
             equal(got, ["ADDED"])
-    with step("it ends at its time"):
+    with step("a watch ends at its timeout"):
         began = time.monotonic()
         events()
         assert 1 < time.monotonic() - began < 5, time.monotonic() - began
-    with step("a bookmark before its time ends"):
+    with step("a bookmark before the timeout"):
         lines = raw_watch(ns, f"allowWatchBookmarks=true&resourceVersion={start}&timeoutSeconds=5&labelSelector=none")
         equal([(line["type"], sorted(line["object"]), line["object"]["kind"]) for line in lines], [("BOOKMARK", ["apiVersion", "kind", "metadata"], "ConfigMap")])
         assert int(lines[0]["object"]["metadata"]["resourceVersion"]) >= int(start), lines
-    with step("the dedicated path of old: watch one"):
+    with step("the legacy /watch/ path for one object"):
         equal(raw("GET", f"/api/v1/watch/namespaces/{ns}/configmaps/a?timeoutSeconds=1&resourceVersion=0")[2]["type"], "ADDED")
 
 
 def raw_watch(ns, query):
-    """The lines of a watch, as they are."""
+    """The raw lines of a watch."""
     status, _, text = raw("GET", f"/api/v1/namespaces/{ns}/configmaps?watch=true&{query}")
     equal(status, 200)
     return [text] if isinstance(text, dict) else [json.loads(line) for line in text.splitlines()]
@@ -78,7 +78,7 @@ def streamed(ns):
         equal(set(kinds[:end]), {"ADDED"})
         equal(lines[end]["object"]["metadata"]["annotations"], {"k8s.io/initial-events-end": "true"})
         equal(end, len(core.list_namespaced_config_map(ns).items))
-    with step("a streamed list asked for wrongly"):
+    with step("a streaming list with invalid options"):
         for query in ("sendInitialEvents=true", "sendInitialEvents=true&resourceVersionMatch=Exact&resourceVersion=5"):
             status, _, answer = raw("GET", f"/api/v1/namespaces/{ns}/configmaps?watch=true&{query}")
             equal((status, answer["reason"]), (422, "Invalid"))
@@ -88,10 +88,10 @@ def streamed(ns):
 def odd(ns):
     """Versions that cannot be watched from."""
     with step("from a version of the future"):
-        # Kubernetes lets a watch wait for it, and refuses a version that cannot come.
+        # Kubernetes waits for a future version, and fails if it does not arrive.
         status, _, answer = raw("GET", f"/api/v1/namespaces/{ns}/configmaps?watch=true&timeoutSeconds=1&resourceVersion=99999999999")
         assert status in (200, 504), (status, answer)
-    with step("from a version that is none"):
+    with step("from an invalid version"):
         status, _, answer = raw("GET", f"/api/v1/namespaces/{ns}/configmaps?watch=true&resourceVersion=x")
         equal((status in (400, 500), answer["kind"]), (True, "Status"))
     with step("a table that is watched names its columns once"):
@@ -118,6 +118,6 @@ def informer(ns):
         equal([item.metadata.name for item in one.cache.list()], ["i0"])
         logging.disable()
         one.stop()
-    with step("the informer follows what is deleted while it does not watch"):
+    with step("the informer notices deletions between two watches"):
         core.delete_namespaced_config_map("i0", ns)
         refused(404, "NotFound", core.read_namespaced_config_map, "i0", ns)

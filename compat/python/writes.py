@@ -9,7 +9,7 @@ APPLY = "application/apply-patch+yaml"
 
 
 def run(ns):
-    """All of it."""
+    """Runs all steps of this module."""
     objects(ns)
     patches(ns)
     apply(ns)
@@ -31,18 +31,18 @@ def objects(ns):
     with step("create twice"):
         status = refused(409, "AlreadyExists", core.create_namespaced_config_map, ns, config_map("a"))
         equal(status["message"], 'configmaps "a" already exists')
-    with step("read what is not there"):
+    with step("read a missing object"):
         status = refused(404, "NotFound", core.read_namespaced_config_map, "none", ns)
         equal((status["message"], status["details"]), ('configmaps "none" not found', {"name": "none", "kind": "configmaps"}))
-    with step("a name that may not be"):
+    with step("an invalid name"):
         status = refused(422, "Invalid", core.create_namespaced_config_map, ns, config_map("A_b"))
         equal(status["details"]["causes"][0]["field"], "metadata.name")
-    with step("a namespace that is another"):
+    with step("a namespace that differs from the path"):
         body = config_map("b")
         body["metadata"]["namespace"] = "default"
         status = refused(400, "BadRequest", core.create_namespaced_config_map, ns, body)
         equal(status["message"], "the namespace of the provided object does not match the namespace sent on the request")
-    with step("a namespace that is not there"):
+    with step("a missing namespace"):
         status = refused(404, "NotFound", core.create_namespaced_config_map, "none", config_map("b"))
         equal(status["message"], 'namespaces "none" not found')
     with step("generateName"):
@@ -80,7 +80,7 @@ def patches(ns):
         equal(patch("p", ns, body, _content_type=JSON_PATCH).data, {"a": "9"})
     with step("JSON patch whose test fails"):
         refused(422, "Invalid", patch, "p", ns, [{"op": "test", "path": "/data/a", "value": "1"}], _content_type=JSON_PATCH)
-    with step("merge patch, null takes away"):
+    with step("merge patch: null removes a field"):
         equal(patch("p", ns, {"data": {"a": None, "c": "3"}}, _content_type=MERGE).data, {"c": "3"})
     with step("a patch without a type of its own"):
         equal(patch("p", ns, {"data": {"d": "4"}}).data, {"c": "3", "d": "4"})
@@ -99,7 +99,7 @@ def patches(ns):
     with step("a patch that changes nothing keeps the revision"):
         before = core.read_namespaced_config_map("p", ns).metadata.resource_version
         equal(patch("p", ns, {"data": {"c": "3"}}, _content_type=MERGE).metadata.resource_version, before)
-    with step("patch what is not there"):
+    with step("patch a missing object"):
         refused(404, "NotFound", patch, "none", ns, {"data": {}}, _content_type=MERGE)
 
 
@@ -111,7 +111,7 @@ def apply(ns):
     with step("apply creates, then owns"):
         equal(by("one", config_map("s", a="1", b="2")).data, {"a": "1", "b": "2"})
         equal(by("one", config_map("s", a="1")).data, {"a": "1"})
-    with step("apply against another's field is a conflict"):
+    with step("apply of another manager's field is a conflict"):
         status = refused(409, "Conflict", by, "two", config_map("s", a="7"))
         cause = status["details"]["causes"][0]
         equal((cause["reason"], cause["field"]), ("FieldManagerConflict", ".data.a"))
@@ -162,12 +162,12 @@ def workloads(ns):
 
 
 def deletes(ns):
-    """Preconditions, finalizers, collections, what goes with an owner."""
+    """Preconditions, finalizers, collections and cascading deletion."""
     apps = client.AppsV1Api()
     with step("delete with a precondition that fails"):
         options = client.V1DeleteOptions(preconditions=client.V1Preconditions(uid="none"))
         refused(409, "Conflict", core.delete_namespaced_config_map, "a", ns, body=options)
-    with step("a finalizer holds back"):
+    with step("a finalizer blocks deletion"):
         body = config_map("held")
         body["metadata"]["finalizers"] = ["rutter.dev/hold"]
         core.create_namespaced_config_map(ns, body)
@@ -189,7 +189,7 @@ def deletes(ns):
         sets = apps.list_namespaced_replica_set(ns, label_selector="app=strategic").items
         assert sets and not sets[0].metadata.owner_references, sets
         apps.delete_collection_namespaced_replica_set(ns, label_selector="app=strategic")
-    with step("foreground: the owner goes last"):
+    with step("foreground: the owner is deleted last"):
         apps.delete_namespaced_deployment("d", ns, propagation_policy="Foreground")
         left = apps.list_namespaced_deployment(ns).items
         assert not left or left[0].metadata.finalizers == ["foregroundDeletion"], left

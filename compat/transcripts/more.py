@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Rarer commands of kubectl 1.35: each line of more.txt, its exit and what it must say. Standard library only."""
+"""Less common commands of kubectl 1.35: runs each line of more.txt and checks its exit code and output. Standard library only."""
 import itertools
 import os
 import re
@@ -15,13 +15,13 @@ from tap import done, say  # noqa: E402: the path must be set first
 
 KUBECTL = Path(os.environ["COMPAT_TOOLS"]) / "kubectl-1.35"
 NAMESPACE = "compat-more"
-PATIENCE = 90
-# A command may begin with what is set in its environment.
+TIMEOUT = 90
+# A command may begin with environment variables.
 SETTING = re.compile(r"[A-Za-z_]+=")
 
 
 def commands():
-    """[(must fail, command, what it must say)]"""
+    """[(must fail, command, expected output)]"""
     found = []
     for line in (HERE / "more.txt").read_text().splitlines():
         if line.startswith(("$ ", "! ")):
@@ -37,7 +37,7 @@ def run(line, home):
     settings = list(itertools.takewhile(SETTING.match, words))
     environment = os.environ | {"HOME": str(home), "KUBECTL_APPLYSET": "true"} | dict(one.split("=", 1) for one in settings)
     words = words[len(settings):]
-    process = subprocess.run(["timeout", str(PATIENCE), str(KUBECTL), "--namespace", NAMESPACE, *words], cwd=home, env=environment,
+    process = subprocess.run(["timeout", str(TIMEOUT), str(KUBECTL), "--namespace", NAMESPACE, *words], cwd=home, env=environment,
                              text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace")
     return process.returncode, process.stdout
 
@@ -49,7 +49,7 @@ with tempfile.TemporaryDirectory() as directory:
     subprocess.run(certificate, check=True, capture_output=True)
     run(f"delete namespace {NAMESPACE} --ignore-not-found", directory)
     for fails, command, wanted in commands():
-        code, said = run(command, directory)
-        well = (code != 0) == fails and wanted in said
-        say(command, None if well else f"ended with {code}, must say {wanted!r}\n" + "\n".join(said.splitlines()[-12:]))
+        code, output = run(command, directory)
+        well = (code != 0) == fails and wanted in output
+        say(command, None if well else f"exited with {code}, expected output {wanted!r}\n" + "\n".join(output.splitlines()[-12:]))
 done()

@@ -1,15 +1,15 @@
-//! What one input may cost: time of the processor and memory, by its length. The clock and the allocator are looked at here only.
+//! CPU time and memory limits for one input, as a function of its length.
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Milliseconds that any input may take, in a build with counters and without optimisation, beside other work: the first question for
-/// OpenAPI makes the whole document, which takes 150,
+/// Base time limit. It allows for an instrumented, unoptimized build on a busy machine, where the first OpenAPI request
+/// takes 150 ms.
 const MILLIS: u64 = 1_000;
-/// and microseconds for each of its bytes.
+/// Additional time per input byte.
 const MICROS_A_BYTE: u64 = 4;
-/// Bytes of memory that any input may hold at once,
+/// Base limit of peak memory, in bytes.
 const MEMORY: usize = 32 * 1024 * 1024;
-/// and for each of its bytes.
+/// Additional memory per input byte.
 const MEMORY_A_BYTE: usize = 512;
 
 #[global_allocator]
@@ -23,7 +23,7 @@ fn more(size: usize) {
     MOST.fetch_max(HELD.fetch_add(size, Relaxed) + size, Relaxed);
 }
 
-// SAFETY: the system's allocator does all; beside it only numbers change.
+// SAFETY: every call is forwarded to the system allocator; this type only updates counters.
 unsafe impl GlobalAlloc for Counted {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         more(layout.size());
@@ -42,7 +42,7 @@ unsafe impl GlobalAlloc for Counted {
     }
 }
 
-/// Runs the target and panics if the input cost more than it may.
+/// Runs the target and panics if the input exceeds a limit.
 pub fn within(run: fn(&[u8]), bytes: &[u8]) {
     let (before, held) = (micros(), HELD.load(Relaxed));
     MOST.store(held, Relaxed);
@@ -52,16 +52,16 @@ pub fn within(run: fn(&[u8]), bytes: &[u8]) {
     let micros_max = MILLIS * 1_000 + MICROS_A_BYTE * length;
     let memory_max = MEMORY + MEMORY_A_BYTE * bytes.len();
     if std::env::var_os("RUTTER_FUZZ_COST").is_some() {
-        eprintln!("{length} bytes: {took} us, {most} bytes held");
+        eprintln!("{length} bytes: {took} us, peak memory {most} bytes");
     }
-    assert!(took <= micros_max, "{length} bytes took {took} us, and may take {micros_max}");
-    assert!(most <= memory_max, "{length} bytes held {most} bytes at once, and may hold {memory_max}");
+    assert!(took <= micros_max, "{length} bytes took {took} us; the limit is {micros_max}");
+    assert!(most <= memory_max, "{length} bytes needed {most} bytes of memory; the limit is {memory_max}");
 }
 
-/// Of all processors, so that what is done beside this thread counts, and another process does not.
+/// CPU time of all threads of this process, so that other processes do not affect it.
 fn micros() -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the pointer is to a timespec of our own.
+    // SAFETY: the pointer refers to a local timespec.
     unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &mut time) };
     time.tv_sec.unsigned_abs() * 1_000_000 + time.tv_nsec.unsigned_abs() / 1_000
 }

@@ -1,10 +1,11 @@
-//! Small inputs made large: a part of one is repeated, its numbers counting on, so that what costs more than it should shows while
-//! what is mutated stays short. Which part it is follows from the bytes alone, so that an input fails again as it failed.
+//! Enlarges small inputs by repeating a part with incrementing numbers. This exposes superlinear costs while the
+//! mutated input stays short. The part is derived from the input, so failures are reproducible.
 
-/// Bytes of an input that has been made large.
+/// The size of an enlarged input.
 pub const BYTES: usize = 64 * 1024;
 
-/// `bytes` with a part repeated; `None` for most, as it costs a hundred plain ones.
+/// Returns `bytes` with a part repeated. Most inputs return `None`, because a large input costs as much as a hundred
+/// small ones.
 pub fn grown(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut draw = hash(bytes);
     let mut next = |below: usize| {
@@ -29,12 +30,12 @@ pub fn grown(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Where parts of texts begin and end.
+/// Whether a repeated part may start or end at this byte.
 fn border(byte: u8) -> bool {
     !byte.is_ascii_alphanumeric()
 }
 
-/// The unit, each run of digits in it replaced by `count`.
+/// Appends `unit` with each run of digits replaced by `count`.
 fn counted(out: &mut Vec<u8>, unit: &[u8], count: usize) {
     let mut digits = false;
     for byte in unit {

@@ -1,4 +1,4 @@
-//! The fuzzer: libFuzzer makes up bytes, one target takes them, each within what it may cost. `RUTTER_FUZZ` names the target.
+//! The libFuzzer entry point: runs the target named by `RUTTER_FUZZ` under time and memory limits.
 #![no_main]
 mod budget;
 mod grow;
@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 static TARGET: LazyLock<fn(&[u8])> = LazyLock::new(|| {
     let name = std::env::var("RUTTER_FUZZ").unwrap_or_default();
     let mut all = targets::TARGETS.to_vec();
-    // The name server's stands apart, so that the tests of the API server need not build the node.
+    // The DNS target is registered here, so that the API server's tests need not build the node crate.
     all.push(("question", question::run));
     let found = all.iter().find(|(known, _)| *known == name);
     let names = all.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
@@ -22,7 +22,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     budget::within(*TARGET, bytes);
     if let Some(large) = grow::grown(bytes) {
         if std::env::var_os("RUTTER_FUZZ_GROWN").is_some() {
-            eprintln!("made large: {}", String::from_utf8_lossy(&large[..large.len().min(400)]));
+            eprintln!("enlarged input: {}", String::from_utf8_lossy(&large[..large.len().min(400)]));
         }
         budget::within(*TARGET, &large);
     }

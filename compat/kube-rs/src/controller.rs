@@ -1,4 +1,5 @@
-//! A controller by kube-rs: a kind of its own made by the derive, finalizer, children by server-side apply, status, restart.
+//! A kube-rs controller: a derived custom resource, a finalizer, children written by server-side apply, status, and a
+//! restart.
 use crate::NAMESPACE;
 use crate::step::{Answer, equal, eventually, step};
 use futures::StreamExt as _;
@@ -29,7 +30,7 @@ const FINALIZER: &str = "kube-rs.rutter.dev/hold";
 )]
 #[kube(printcolumn = r#"{"name":"Colour", "type":"string", "jsonPath":".spec.colour"}"#)]
 pub struct BuoySpec {
-    /// What it looks like.
+    /// The colour of the buoy.
     colour: String,
     #[serde(default)]
     lights: Option<u8>,
@@ -76,13 +77,13 @@ async fn apply(buoy: &Buoy, client: &Client) -> kube::Result<Action> {
     Ok(Action::requeue(Duration::from_secs(300)))
 }
 
-/// Runs the controller beside the user; it ends when the user is done.
+/// Runs the controller until `user` completes.
 async fn beside(context: &Arc<Context>, config: watcher::Config, user: impl Future<Output = Answer>) -> Answer {
     let buoys: Api<Buoy> = Api::namespaced(context.client.clone(), NAMESPACE);
     let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), NAMESPACE);
     let again = |_: Arc<Buoy>, why: &Failure, context: Arc<Context>| {
         if context.failed.fetch_add(1, Ordering::Relaxed) == 0 {
-            println!("# reconciled again, since {why}");
+            println!("# retrying the reconcile after: {why}");
         }
         Action::requeue(Duration::from_millis(500))
     };
@@ -109,14 +110,15 @@ pub async fn run(client: &Client) {
     for (kind, config) in
         [("list first", watcher::Config::default()), ("streamed lists", watcher::Config::default().streaming_lists())]
     {
-        step(&format!("controller, {kind}: from the making to the end"), beside(&context, config, life(&buoys, &maps)))
+        step(&format!("controller, {kind}: from creation to deletion"), beside(&context, config, life(&buoys, &maps)))
             .await;
     }
-    step("controller: what was changed while none ran", beside_later(&context, &buoys, &maps)).await;
+    step("controller: changes made while it was stopped", beside_later(&context, &buoys, &maps)).await;
     step("the finalizer was called once each", async { equal(context.cleaned.load(Ordering::Relaxed), 3) }).await;
-    step("the definition goes", async {
+    step("the definition is deleted", async {
         definitions.delete(name, &DeleteParams::default()).await?;
-        eventually("it is gone", async || definitions.get_opt(name).await.ok().filter(Option::is_none)).await?;
+        eventually("the definition is deleted", async || definitions.get_opt(name).await.ok().filter(Option::is_none))
+            .await?;
         Ok(())
     })
     .await;
@@ -129,14 +131,14 @@ async fn colour(maps: &Api<ConfigMap>, wanted: &str) -> Option<()> {
 
 async fn gone(buoys: &Api<Buoy>, maps: &Api<ConfigMap>) -> Answer {
     buoys.delete("ann", &DeleteParams::default()).await?;
-    eventually("it is gone", async || buoys.get_opt("ann").await.ok().filter(Option::is_none)).await?;
-    eventually("the child is gone", async || maps.get_opt("ann-child").await.ok().filter(Option::is_none)).await?;
+    eventually("the object is deleted", async || buoys.get_opt("ann").await.ok().filter(Option::is_none)).await?;
+    eventually("the child is deleted", async || maps.get_opt("ann-child").await.ok().filter(Option::is_none)).await?;
     Ok(())
 }
 
 async fn life(buoys: &Api<Buoy>, maps: &Api<ConfigMap>) -> Answer {
     buoys.create(&PostParams::default(), &Buoy::new("ann", BuoySpec { colour: "red".into(), lights: Some(2) })).await?;
-    eventually("the child is made", async || colour(maps, "red").await).await?;
+    eventually("the child is created", async || colour(maps, "red").await).await?;
     let done = eventually("the status is written", async || {
         buoys.get("ann").await.ok().filter(|one| one.status.as_ref().is_some_and(|status| status.generation == Some(1)))
     })
@@ -145,9 +147,9 @@ async fn life(buoys: &Api<Buoy>, maps: &Api<ConfigMap>) -> Answer {
     buoys.patch("ann", &PatchParams::default(), &Patch::Merge(json!({"spec": {"colour": "green"}}))).await?;
     eventually("the child follows", async || colour(maps, "green").await).await?;
     maps.delete("ann-child", &DeleteParams::default()).await?;
-    eventually("the child is made again", async || colour(maps, "green").await).await?;
+    eventually("the child is recreated", async || colour(maps, "green").await).await?;
     maps.patch("ann-child", &PatchParams::default(), &Patch::Merge(json!({"data": {"colour": "grey"}}))).await?;
-    eventually("the child is mended", async || colour(maps, "green").await).await?;
+    eventually("the child is repaired", async || colour(maps, "green").await).await?;
     gone(buoys, maps).await
 }
 
@@ -156,14 +158,14 @@ async fn beside_later(context: &Arc<Context>, buoys: &Api<Buoy>, maps: &Api<Conf
         buoys
             .create(&PostParams::default(), &Buoy::new("ann", BuoySpec { colour: "red".into(), lights: None }))
             .await?;
-        eventually("the child is made", async || colour(maps, "red").await).await
+        eventually("the child is created", async || colour(maps, "red").await).await
     })
     .await?;
     buoys.patch("ann", &PatchParams::default(), &Patch::Merge(json!({"spec": {"colour": "blue"}}))).await?;
     buoys.delete("ann", &DeleteParams::default()).await?;
     equal(buoys.get("ann").await?.metadata.deletion_timestamp.is_some(), true)?;
     beside(context, watcher::Config::default(), async {
-        eventually("it is gone", async || buoys.get_opt("ann").await.ok().filter(Option::is_none)).await?;
+        eventually("the object is deleted", async || buoys.get_opt("ann").await.ok().filter(Option::is_none)).await?;
         Ok(())
     })
     .await

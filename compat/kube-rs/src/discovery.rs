@@ -1,4 +1,4 @@
-//! Discovery, old and aggregated; every kind that can be listed is listed.
+//! Legacy and aggregated discovery, and a list of every listable kind.
 use crate::step::{Answer, equal, step};
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::core::GroupVersionKind;

@@ -27,7 +27,7 @@ fn config_map(name: &str, set: &str, value: &str) -> ConfigMap {
     }
 }
 
-/// The code and reason of a refusal.
+/// The code and reason of an API error.
 fn refusal<T>(answer: kube::Result<T>) -> Answer<(u16, String)> {
     match answer {
         Err(Error::Api(status)) => Ok((status.code, status.reason.clone())),
@@ -41,7 +41,7 @@ async fn namespace_gone(client: &Client) -> Answer {
     if namespaces.get_opt(NAMESPACE).await?.is_some() {
         namespaces.delete(NAMESPACE, &DeleteParams::default()).await?;
     }
-    eventually("the namespace is gone", async || namespaces.get_opt(NAMESPACE).await.ok().filter(Option::is_none))
+    eventually("the namespace is deleted", async || namespaces.get_opt(NAMESPACE).await.ok().filter(Option::is_none))
         .await?;
     Ok(())
 }

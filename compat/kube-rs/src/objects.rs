@@ -1,4 +1,4 @@
-//! Objects one by one: writes, patches, refusals, subresources, pages, leases, events.
+//! Operations on objects: writes, patches, errors, subresources, pagination, leases, events.
 use crate::step::{Answer, equal, eventually, step};
 use crate::{NAMESPACE, config_map, refusal};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -126,7 +126,7 @@ async fn workloads(client: &Client) {
         let of = ListParams::default().labels("app=d");
         let first = eventually("two pods", async || pods.list(&of).await.ok().filter(|all| all.items.len() == 2)).await?.items[0].name_any();
         pods.evict(&first, &EvictParams::default()).await?;
-        eventually("it goes", async || pods.get_opt(&first).await.ok().filter(Option::is_none)).await?;
+        eventually("the pod is deleted", async || pods.get_opt(&first).await.ok().filter(Option::is_none)).await?;
         Ok(())
     })
     .await;
@@ -145,7 +145,8 @@ async fn workloads(client: &Client) {
                 &DeleteParams { propagation_policy: Some(PropagationPolicy::Foreground), ..DeleteParams::default() },
             )
             .await?;
-        eventually("it is gone", async || deployments.get_opt("d").await.ok().filter(Option::is_none)).await?;
+        eventually("the deployment is deleted", async || deployments.get_opt("d").await.ok().filter(Option::is_none))
+            .await?;
         equal(pods.list(&ListParams::default().labels("app=d")).await?.items.len(), 0)
     })
     .await;

@@ -1,4 +1,4 @@
-//! Steps as the other suites print them: `ok NAME`, or `not ok NAME` with the reason; and waiting. It knows nothing of Kubernetes.
+//! Runs steps and prints `ok NAME` or `not ok NAME` with the reason, like the other suites.
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ pub type Answer<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 static FAILED: AtomicBool = AtomicBool::new(false);
 
-/// Runs one step and tells of it; the suite goes on.
+/// Runs one step and prints its result. The suite continues after a failure.
 pub async fn step(name: &str, work: impl Future<Output = Answer>) {
     let answer =
         tokio::time::timeout(PATIENCE, work).await.unwrap_or_else(|_| Err(format!("not within {PATIENCE:?}").into()));
@@ -34,15 +34,15 @@ pub fn well() -> bool {
 }
 
 /// # Errors
-/// With both, if they differ.
+/// If the values differ.
 pub fn equal<T: PartialEq + std::fmt::Debug>(got: T, wanted: T) -> Answer {
     if got == wanted { Ok(()) } else { Err(format!("got {got:?}, wanted {wanted:?}").into()) }
 }
 
-/// Waits until `check` gives something.
+/// Polls until `check` returns a value.
 ///
 /// # Errors
-/// If it never does.
+/// On timeout.
 pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut check: impl FnMut() -> F) -> Answer<T> {
     let started = Instant::now();
     loop {

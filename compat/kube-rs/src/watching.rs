@@ -1,4 +1,4 @@
-//! Watchers and reflectors: lists first and streamed lists, metadata alone, one object, restarts, versions too old, bookmarks.
+//! Watchers and reflectors: list-watch and streaming lists, metadata only, a single object, reconnects and bookmarks.
 use crate::step::{Answer, equal, eventually, step};
 use crate::{NAMESPACE, config_map};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
@@ -31,7 +31,7 @@ pub async fn run(client: &Client) {
         equal(told.try_next().await?.map(|one| one.name_any()), Some("m".to_owned()))
     })
     .await;
-    step("watcher of one object, until it is gone", one(&maps)).await;
+    step("watcher of one object, until its deletion", one(&maps)).await;
     for (name, config) in
         [("list first", watcher::Config::default()), ("streamed list", watcher::Config::default().streaming_lists())]
     {
@@ -41,7 +41,7 @@ pub async fn run(client: &Client) {
     step("raw watch: version of the future, and none", odd(&maps)).await;
 }
 
-/// What a watcher told: the names of what is there, then of each change.
+/// Describes a watcher event.
 fn told(event: Event<ConfigMap>) -> Option<String> {
     match event {
         Event::Init => Some("init".into()),
@@ -53,8 +53,7 @@ fn told(event: Event<ConfigMap>) -> Option<String> {
 }
 
 async fn next(stream: &mut (impl Stream<Item = watcher::Result<Event<ConfigMap>>> + Unpin)) -> Answer<String> {
-    let event =
-        tokio::time::timeout(Duration::from_secs(10), stream.next()).await.map_err(|_| "nothing is told for 10 s")?;
+    let event = tokio::time::timeout(Duration::from_secs(10), stream.next()).await.map_err(|_| "no event for 10 s")?;
     told(event.ok_or("it ended")??).ok_or_else(|| "nothing".into())
 }
 
@@ -79,9 +78,8 @@ async fn follows(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
 async fn one(maps: &Api<ConfigMap>) -> Answer {
     let mut stream = pin!(kube::runtime::watcher::watch_object(maps.clone(), "w1"));
     let mut next = async || -> Answer<Option<String>> {
-        let told = tokio::time::timeout(Duration::from_secs(10), stream.next())
-            .await
-            .map_err(|_| "nothing is told for 10 s")?;
+        let told =
+            tokio::time::timeout(Duration::from_secs(10), stream.next()).await.map_err(|_| "no event for 10 s")?;
         Ok(told.ok_or("it ended")??.map(|one| one.data.unwrap_or_default()["k"].clone()))
     };
     equal(next().await?, None)?;
@@ -91,7 +89,7 @@ async fn one(maps: &Api<ConfigMap>) -> Answer {
     equal(next().await?, None)
 }
 
-/// Watches of two seconds; changes come while one ends and the next begins.
+/// Watches time out after two seconds, so some changes happen between two watches.
 async fn restarts(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
     let (reader, writer) = reflector::store();
     let stream = kube::runtime::watcher(maps.clone(), config.labels("set=restart").timeout(2)).default_backoff();
@@ -126,7 +124,7 @@ async fn restarts(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
         () = runs => return Err("the stream ended".into()),
         done = user => done?,
     }
-    // A watch that ends at its time goes on from where it was; only a version too old begins anew.
+    // A watch that times out resumes from its revision. Only an expired revision causes a relist.
     equal(inits, 1)
 }
 
@@ -136,7 +134,7 @@ async fn bookmark(maps: &Api<ConfigMap>) -> Answer {
         maps.watch(&WatchParams::default().labels("set=nothing").timeout(5), &from).await?.try_collect().await?;
     match events.as_slice() {
         [WatchEvent::Bookmark(_)] => Ok(()),
-        other => Err(format!("told {other:?}").into()),
+        other => Err(format!("got {other:?}").into()),
     }
 }
 

@@ -1,4 +1,5 @@
-//! An API server alone, without a log, for trying clients by hand: prints where its kubeconfig is, and serves until killed.
+//! A standalone in-memory API server for trying clients by hand. Prints the path of its kubeconfig and serves until
+//! killed.
 #[path = "../tests/serve/mod.rs"]
 mod serve;
 

@@ -1,6 +1,7 @@
-//! The audit stream: events (audit.k8s.io/v1) of the requests that the policy names, a JSON line each, handed to a sink. Writes are
-//! in the log in any case; this is for reads, for what is done within pods, and for who wants files. A sink that is full holds requests back
-//! before they begin, or loses events and says so.
+//! Audit logging (audit.k8s.io/v1): sends a JSON line to the sink for each request that the policy selects.
+//!
+//! The Raft log already records writes; this adds reads and exec sessions. A full sink either delays new requests or
+//! drops events and counts them.
 mod event;
 pub mod sink;
 
@@ -19,17 +20,17 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// Bytes of an answer that went well and may still be a Status.
+/// A successful response up to this size is checked for being a Status.
 const STATUS_BYTES_MAX: usize = 4_096;
 /// Marks an event whose objects were too large, as Kubernetes' truncating backend does.
 const TRUNCATED: &str = "audit.k8s.io/truncated";
 
-/// Tells of a request that came in.
+/// Emits the RequestReceived event.
 pub fn received(room: &ServerState, trail: &RequestContext) {
     emit(room, trail, Stage::RequestReceived, 0, None);
 }
 
-/// Waits until the sink has room for what is remembered of a request.
+/// Waits until the sink has capacity, if the request is audited.
 pub async fn held(room: &ServerState, trail: &RequestContext) {
     let sink = room.parts.audit.as_ref().filter(|_| remembered(room, trail)).map(|audit| &audit.sink);
     if let Some(waiting) = sink.and_then(|sink| sink.room()) {
@@ -37,14 +38,15 @@ pub async fn held(room: &ServerState, trail: &RequestContext) {
     }
 }
 
-/// Whether anything is remembered of a request.
+/// Whether the policy logs any stage of the request.
 fn remembered(room: &ServerState, trail: &RequestContext) -> bool {
     let stages = [Stage::RequestReceived, Stage::ResponseStarted, Stage::ResponseComplete];
     let policy = room.parts.audit.as_ref().map(|audit| &audit.policy);
     policy.is_some_and(|policy| stages.iter().any(|stage| policy.level(&trail.facts(), *stage) != Level::None))
 }
 
-/// Tells of an answer; one that goes on is told of again at its end.
+/// Emits ResponseComplete. For a streaming response, emits ResponseStarted now and ResponseComplete when the stream
+/// ends.
 #[must_use]
 pub fn answered(room: &Arc<ServerState>, trail: RequestContext, mut response: Response) -> Response {
     if !remembered(room, &trail) {
@@ -81,12 +83,12 @@ pub fn answered(room: &Arc<ServerState>, trail: RequestContext, mut response: Re
     response
 }
 
-/// Tells of a request that met a defect.
+/// Emits the Panic event.
 pub fn panicked(room: &ServerState, trail: &RequestContext) {
     emit(room, trail, Stage::Panic, 500, None);
 }
 
-/// The end of an answer that goes on, whoever ends it.
+/// Emits ResponseComplete when a streaming response is dropped.
 struct End {
     room: Arc<ServerState>,
     trail: RequestContext,
@@ -121,10 +123,10 @@ fn emit(room: &ServerState, trail: &RequestContext, stage: Stage, code: u16, ans
     room.metrics.audited(audit.sink.take(event.line()));
 }
 
-/// What the URL does not say of the object that is written, its body does: its name where it is created, and which one of that name.
+/// Fills the fields of `objectRef` that the URL lacks (name, uid, resource version) from the request body.
 fn complete(event: &mut Event<'_>, trail: &RequestContext) {
     let writes = matches!(trail.verb, "create" | "update");
-    // Whoever was refused was refused before the body was read.
+    // The body of an unauthorized request was never read.
     let Some(reference) = event.object_ref.as_mut().filter(|_| writes && trail.rule.is_some()) else { return };
     let Some(named) = named(trail) else { return };
     let parts = [
@@ -138,7 +140,7 @@ fn complete(event: &mut Event<'_>, trail: &RequestContext) {
     }
 }
 
-/// Which object a body is.
+/// The metadata fields that identify an object.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Named {
@@ -154,7 +156,7 @@ struct Metadata {
     metadata: Named,
 }
 
-/// JSON is looked through for this alone; other forms are read whole.
+/// Decodes only the metadata of a JSON body. Other formats are decoded completely.
 fn named(trail: &RequestContext) -> Option<Named> {
     if let (negotiation::Body::Json, true) = (form(trail.content_type()), trail.body.len() <= AUDIT_OBJECT_BYTES_MAX)
         && let Ok(found) = serde_json::from_slice::<Metadata>(&trail.body)
@@ -171,7 +173,7 @@ fn named(trail: &RequestContext) -> Option<Named> {
     })
 }
 
-/// What a Status that is answered says stands in the event at any level.
+/// Copies a Status response into the event, at every audit level.
 fn said(event: &mut Event<'_>, code: u16, media: &str, bytes: &Bytes) {
     let mark: &[u8] = b"Status";
     if code < 400 && (bytes.len() > STATUS_BYTES_MAX || !bytes.windows(mark.len()).any(|window| window == mark)) {
@@ -190,7 +192,7 @@ fn said(event: &mut Event<'_>, code: u16, media: &str, bytes: &Bytes) {
     }
 }
 
-/// A body as an object of the event; one that is none or too large is left out.
+/// Decodes a body for the event. A body that is too large is omitted and the event is marked as truncated.
 fn object(event: &mut Event<'_>, media: Option<&str>, bytes: &Bytes) -> Option<Value> {
     if bytes.len() > AUDIT_OBJECT_BYTES_MAX {
         event.annotations.insert(TRUNCATED, "true");
@@ -198,7 +200,7 @@ fn object(event: &mut Event<'_>, media: Option<&str>, bytes: &Bytes) -> Option<V
     decoded(media, bytes)
 }
 
-/// A body as an object; none if it is too large.
+/// Returns `None` for a body that is empty, too large or invalid.
 fn decoded(media: Option<&str>, bytes: &Bytes) -> Option<Value> {
     if bytes.is_empty() || bytes.len() > AUDIT_OBJECT_BYTES_MAX {
         return None;
@@ -206,7 +208,7 @@ fn decoded(media: Option<&str>, bytes: &Bytes) -> Option<Value> {
     rules::decode_any(form(media), bytes).ok()
 }
 
-/// A patch in YAML is an object too; JSON patches are lists.
+/// Unlike content negotiation, this also accepts the media types of patches.
 fn form(media: Option<&str>) -> negotiation::Body {
     match negotiation::media(media) {
         "application/vnd.kubernetes.protobuf" => negotiation::Body::Protobuf,

@@ -1,4 +1,4 @@
-//! Who asks, as far as they proved it. It decides nothing about what they may.
+//! Authentication: finds the user of a request from its client certificate or bearer token.
 pub mod authenticator;
 pub mod bearer;
 pub mod bootstrap;
@@ -24,10 +24,11 @@ use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use union::TokenAuthenticators;
 
-/// The user that TLS proved, or else a token; nobody in particular where a path is open to everybody.
+/// Returns the user of the client certificate, or else of the bearer token, or else the anonymous user if the path is
+/// public.
 ///
 /// # Errors
-/// 400 for a header that may hold a token and cannot be read, 401 if nothing was proved, or what should prove it is no good.
+/// 400 for an unreadable credential header, 401 for missing or invalid credentials.
 pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> Result<User, Status> {
     for name in [AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL] {
         request.credentials(&name)?;
@@ -42,18 +43,18 @@ pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> 
     }
 }
 
-/// The user that a bearer token proves; `None` if the request has none.
+/// Returns the user of the bearer token; `None` if the request has no token.
 ///
 /// # Errors
-/// 401 if it proves nothing.
+/// 401 for an invalid token.
 pub async fn by_token(chain: &TokenAuthenticators, headers: &HeaderMap) -> Result<Option<User>, Status> {
     let Some(token) = bearer::token(headers) else { return Ok(None) };
     match chain.known(&token, &[]).await {
         Ok(Some(known)) => Ok(Some(known.user)),
         Ok(None) => Err(unauthorized()),
         Err(why) => {
-            // Who asks is not told: it may not be theirs to know.
-            tracing::debug!(why, "a bearer token was refused");
+            // The reason could leak information, so the client does not get it.
+            tracing::debug!(why, "rejected a bearer token");
             Err(unauthorized())
         }
     }

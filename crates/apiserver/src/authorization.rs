@@ -1,5 +1,5 @@
-//! Who may do what: `system:masters` everything, a node what its pods need, everybody what roles and bindings say. It is one question, and
-//! access reviews answer from it. It knows no object but by the rules about it.
+//! Authorization. The authorizers run in this order: the group `system:masters`, Node, RBAC. Access reviews use the
+//! same functions as requests.
 pub mod attributes;
 pub mod history;
 pub mod node;
@@ -13,26 +13,25 @@ use api::status::{Status, qualified};
 use std::sync::Arc;
 use store::view::View;
 
-/// Health is told to everybody, even before there are any roles.
+/// Health checks are always allowed, even before any role exists.
 const HEALTH_PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 
-/// Whether somebody who proved nothing may ask about `path` at all; what they are answered is for the roles of `system:unauthenticated`.
+/// Whether an unauthenticated client may request `path`. The request is then authorized as `system:unauthenticated`.
 #[must_use]
 pub fn anonymous(path: &str) -> bool {
     health(path) || path.trim_end_matches('/') == "/version"
 }
 
-/// Whether the path tells how this member is.
 #[must_use]
 pub fn health(path: &str) -> bool {
     let under = |top: &&str| path.strip_prefix(*top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     HEALTH_PATHS.iter().any(|top| under(top))
 }
 
-/// Why `user` may do it, which may be empty.
+/// Returns the reason for allowing the request, which may be empty.
 ///
 /// # Errors
-/// 403 in Kubernetes' words; 503 if a refusal cannot be confirmed, for it may have been allowed a moment ago through another member.
+/// Kubernetes' 403, or 503 if a denial cannot be confirmed.
 pub async fn authorize(
     room: &ServerState,
     user: &User,
@@ -41,10 +40,11 @@ pub async fn authorize(
     answer(room, user, attempt).await?.map_err(|why| refusal(user, attempt, &why))
 }
 
-/// The same as an answer: why they may, or what is to be said of why they may not.
+/// Returns the reason for allowing or denying. A follower confirms a denial with a linearizable read, because its view
+/// may lack a new binding.
 ///
 /// # Errors
-/// 503 if a refusal cannot be confirmed.
+/// 503 if that read fails.
 pub async fn answer(
     room: &ServerState,
     user: &User,
@@ -57,10 +57,10 @@ pub async fn answer(
     Ok(authorize_at(room, &*consistency::newest(room).await?, user, attempt))
 }
 
-/// What holds in `view`.
+/// Runs the authorizers on `view`.
 ///
 /// # Errors
-/// What is to be said of why they may not; may be empty.
+/// The reason for the denial; may be empty.
 pub fn authorize_at(
     room: &ServerState,
     view: &View,
@@ -82,7 +82,7 @@ pub fn authorize_at(
     })
 }
 
-/// 403 in the words of Kubernetes.
+/// 403 with Kubernetes' message.
 #[must_use]
 pub fn refusal(user: &User, attempt: &AuthorizationAttributes<'_>, reason: &str) -> Status {
     let more = if reason.is_empty() { String::new() } else { format!(": {reason}") };

@@ -1,5 +1,5 @@
-//! What a cluster has from its first moment: roles and bindings, flow schemas and priority levels, namespaces, the Service `kubernetes`, priority classes, the service network.
-//! Asking twice does no harm.
+//! Creates the objects that every cluster starts with: RBAC roles and bindings, flow schemas, priority levels,
+//! namespaces, the Service `kubernetes`, priority classes and the ServiceCIDR. All functions are idempotent.
 use crate::http::request::{Content, Request};
 use crate::identity::{ADMINISTRATORS, User};
 use crate::limits::WRITE_ATTEMPTS;
@@ -16,10 +16,10 @@ use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};
 use store::view::View;
 
-/// Creates what is missing. Called by the leader, once it leads.
+/// Creates the missing objects. A member calls this when it becomes leader.
 ///
 /// # Errors
-/// What the log or a rule refuses; what is there already is none.
+/// If a write fails. An object that already exists is not an error.
 pub async fn bootstrap(server: &ApiServer, port: u16) -> Result<(), Status> {
     access(server).await?;
     for (path, object) in objects(port) {
@@ -28,11 +28,11 @@ pub async fn bootstrap(server: &ApiServer, port: u16) -> Result<(), Status> {
     Ok(())
 }
 
-/// Says by whom the cluster's certificates are signed: each namespace is then given a copy, and servers that extend the API learn whose
-/// client certificates to trust.
+/// Publishes the cluster's CA certificate in kube-system, for copying into each namespace and for extension API
+/// servers. Call it after `bootstrap`.
 ///
 /// # Errors
-/// As `found`, after which it is called.
+/// As `bootstrap`.
 pub async fn publish_authority(server: &ApiServer, pem: &str) -> Result<(), Status> {
     for (name, member) in [("cluster-ca", "ca.crt"), ("extension-apiserver-authentication", "client-ca-file")] {
         let map = json!({"metadata": {"name": name}, "data": {member: pem}});
@@ -41,11 +41,11 @@ pub async fn publish_authority(server: &ApiServer, pem: &str) -> Result<(), Stat
     Ok(())
 }
 
-/// Makes the roles and bindings that every cluster begins with, and completes those that are there: all in one command. Called whenever a
-/// member begins to lead, as Kubernetes does at its start.
+/// Creates or reconciles the default roles, bindings and flow control objects in one command. Each new leader does
+/// this, as kube-apiserver does at startup.
 ///
 /// # Errors
-/// What the log refuses; 409 if others change the same roles again and again.
+/// If the write fails; 409 after too many conflicts.
 pub async fn access(server: &ApiServer) -> Result<(), Status> {
     let room = server.room();
     for _ in 0..WRITE_ATTEMPTS {
@@ -62,7 +62,7 @@ pub async fn access(server: &ApiServer) -> Result<(), Status> {
     Err(Status::conflict(GROUP, "clusterroles", "", MODIFIED))
 }
 
-/// Makes the holders of members' kubeconfigs administrators.
+/// Binds `cluster-admin` to the group of the kubeconfigs that members write.
 fn administrators() -> Value {
     json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": ADMINISTRATORS},
@@ -71,7 +71,7 @@ fn administrators() -> Value {
     })
 }
 
-/// Whether the holders of members' kubeconfigs have been made administrators.
+/// Whether the administrators' ClusterRoleBinding exists.
 #[must_use]
 pub fn has_administrators(view: &View) -> bool {
     view.get(CLUSTER_ROLE_BINDINGS, "", ADMINISTRATORS).is_some()
@@ -104,7 +104,7 @@ fn lacking(view: &View) -> Result<Vec<Write>, Status> {
 }
 
 async fn post(server: &ApiServer, path: &str, object: &Value) -> Result<(), Status> {
-    let uri = path.parse().map_err(|_| Status::internal("a path of the founding is no URI"))?;
+    let uri = path.parse().map_err(|_| Status::internal("a bootstrap path is not a valid URI"))?;
     let body = object.to_string().into();
     let (user, headers) = (Some(User::cluster()), HeaderMap::new());
     let request = Request { method: Method::POST, uri, headers, body, user, from: None };
@@ -116,7 +116,7 @@ async fn post(server: &ApiServer, path: &str, object: &Value) -> Result<(), Stat
         Content::Whole(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         _ => String::new(),
     };
-    Err(Status::internal(format!("founding the cluster: {path}: {told}")))
+    Err(Status::internal(format!("cluster bootstrap failed: POST {path}: {told}")))
 }
 
 fn objects(port: u16) -> Vec<(&'static str, Value)> {

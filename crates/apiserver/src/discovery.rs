@@ -1,5 +1,4 @@
-//! Which groups, versions and resources there are: the legacy documents and the aggregated one (KEP-3352).
-//! A function of the kinds alone.
+//! API discovery: the legacy documents and the aggregated one (KEP-3352), computed from the kind registry.
 pub mod openapi;
 
 use api::kind::{Kind, Subresource};
@@ -8,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-/// The groups of Kubernetes in its own order, which says whose kind is meant by a name that several groups have.
+/// Kubernetes' group priority order. Clients use it to resolve a resource name that several groups have.
 const GROUPS: [&str; 21] = [
     "",
     "apiregistration.k8s.io",
@@ -33,14 +32,14 @@ const GROUPS: [&str; 21] = [
     "resource.k8s.io",
 ];
 
-/// Those, then the others by name.
+/// The built-in groups by priority, then the others by name.
 fn ordered(kinds: &KindRegistry) -> Vec<&str> {
     let mut groups = kinds.groups();
     groups.sort_by_key(|name| (GROUPS.iter().position(|known| known == name).unwrap_or(GROUPS.len()), *name));
     groups
 }
 
-/// `GET /api`, from the member that clients reach at `address`; empty if that is not known.
+/// `GET /api`. `address` is this member's client address; empty if unknown.
 #[must_use]
 pub fn core_versions(address: &str) -> Value {
     let mut addresses = vec![json!({"clientCIDR": "0.0.0.0/0", "serverAddress": address})];
@@ -78,7 +77,7 @@ pub fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
     )
 }
 
-/// `GET /api/v1`, `GET /apis/GROUP/VERSION`; `None` if nobody serves it.
+/// `GET /api/v1`, `GET /apis/GROUP/VERSION`; `None` if the version is not served.
 #[must_use]
 pub fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
     let mut list = Vec::new();
@@ -105,17 +104,17 @@ pub fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Val
         .then(|| json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": name, "resources": list}))
 }
 
-/// Which version the kind is stored in, as a token that changes with it: the first bytes of the SHA-256 of its name. The legacy documents
-/// alone tell it. `None`: it is not stored, or in a version that nobody serves.
+/// The `storageVersionHash` of legacy discovery: the first bytes of the SHA-256 of the stored group, version and kind.
+/// `None` if the kind is not stored or its storage version is not served.
 fn storage_hash(kinds: &KindRegistry, kind: &Kind) -> Option<String> {
-    // What is made up of what members say of themselves is stored nowhere.
+    // ComponentStatus can be read but is not stored.
     if !kind.stored() || !kind.has("create") {
         return None;
     }
     let stored = match &kind.stored_in {
         Some(version) => kinds.get(&kind.group, version, &kind.plural)?,
         None if kind.custom() => return None,
-        // The first that is stored there: its twins and elder versions are made of it.
+        // The first kind registered for a resource is its storage version.
         None => kinds.by_resource(&kind.resource)?,
     };
     let name = format!("{}/{}/{}", stored.group, stored.version, stored.kind);
@@ -125,7 +124,7 @@ fn storage_hash(kinds: &KindRegistry, kind: &Kind) -> Option<String> {
 
 const STORAGE_HASH_BYTES: usize = 8;
 
-/// The whole of `/api` (`core`) or `/apis` in one document, as apidiscovery.k8s.io `version` has it.
+/// Aggregated discovery of `/api` (`core`) or `/apis`, in `version` of apidiscovery.k8s.io.
 #[must_use]
 pub fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
     let mut items = Vec::new();
@@ -150,7 +149,7 @@ pub fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
 }
 
 fn entry(kind: &Kind) -> Value {
-    // Of a built-in kind only what differs from where it stands is said.
+    // For built-in kinds, Kubernetes omits the group and version if they equal the resource's.
     let response = |group: &str, version: &str, name: &str| {
         let told = kind.custom() || (group, version) != (&*kind.group, &*kind.version);
         let (group, version) = if told { (group, version) } else { ("", "") };
@@ -171,7 +170,7 @@ fn entry(kind: &Kind) -> Value {
     entry
 }
 
-/// HEAD and OPTIONS are no verbs of Kubernetes.
+/// HEAD and OPTIONS are not Kubernetes verbs.
 fn verbs(sub: &Subresource) -> Vec<&str> {
     texts(&sub.verbs).into_iter().filter(|verb| !matches!(*verb, "head" | "options")).collect()
 }

@@ -1,5 +1,5 @@
-//! HTTP/1.1 and HTTP/2 over TLS on one port: bytes to `Request`, `Response` to bytes. It verifies who calls, bounds what
-//! they send, and knows nothing of Kubernetes beyond the shape of an error.
+//! The HTTPS listener: HTTP/1.1 and HTTP/2 on one port. It verifies client certificates, limits request sizes and
+//! times, and passes each request to `ApiServer`.
 pub(crate) mod coalesce;
 pub mod request;
 pub mod websocket;
@@ -38,10 +38,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
-/// Who we are and whom we believe, all PEM.
+/// The serving certificate, its key and the client CA, all PEM.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The server's certificate, then those between it and the authority.
+    /// The serving certificate, followed by any intermediates.
     pub chain: Vec<u8>,
     pub key: Vec<u8>,
     /// The authority that signs client certificates.
@@ -53,7 +53,7 @@ pub struct Identity {
 pub enum HttpError {
     /// The address cannot be listened on.
     Listen(SocketAddr, std::io::Error),
-    /// The certificates are not usable; says which and why.
+    /// A certificate or key is invalid.
     Certificate(String),
 }
 
@@ -95,22 +95,22 @@ impl Server {
         })
     }
 
-    /// Where it listens: the port is the real one if 0 was asked for.
+    /// The bound address, with the actual port if port 0 was requested.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Connections from now on see the new certificates.
+    /// Uses the new certificates for all future connections.
     ///
     /// # Errors
-    /// If they are not usable; the old ones then stay.
+    /// If they are invalid; the old ones remain in use.
     pub fn replace_identity(&self, identity: &Identity) -> Result<(), HttpError> {
         self.tls.store(Arc::new(server_config(identity)?));
         Ok(())
     }
 
-    /// Accepts nothing more, ends watches and streams, and waits a little for what is in flight.
+    /// Stops accepting, ends watches and streams, and waits up to `SHUTDOWN_MAX` for requests in flight.
     pub async fn stop(self) {
         self.stop.notify_one();
         self.api.end_streams();
@@ -145,7 +145,7 @@ fn server_config(identity: &Identity) -> Result<ServerConfig, HttpError> {
     Ok(config)
 }
 
-/// hyper's tasks are ours.
+/// Runs hyper's tasks on `rt`.
 #[derive(Clone)]
 struct Spawn;
 
@@ -154,7 +154,7 @@ where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
     fn execute(&self, future: F) {
-        // Nobody waits for a task of hyper.
+        // hyper's tasks are detached.
         drop(rt::spawn("apiserver stream", future));
     }
 }
@@ -182,15 +182,15 @@ async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Ar
                 }));
             }
             Err(why) => {
-                // Out of file descriptors, most likely: what is open goes on, and a pause lets some end.
-                tracing::warn!(%why, "cannot accept a connection");
+                // Most likely out of file descriptors: pause so that some connections can close.
+                tracing::warn!(%why, "cannot accept a connection; retrying");
                 rt::sleep(std::time::Duration::from_millis(50)).await;
             }
         }
     }
-    // Nobody waits at a door that will not be opened.
+    // Refuse new connections instead of leaving them in the backlog.
     drop(listener);
-    // Each connection holds a place until its end.
+    // Each connection holds a permit until it closes.
     let all = places.acquire_many(u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX));
     if rt::timeout(SHUTDOWN_MAX, all).await.is_none() {
         tracing::info!("requests were still running when the API server stopped");
@@ -198,12 +198,12 @@ async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Ar
 }
 
 async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, api: ApiServer) {
-    // Small answers must not wait for an acknowledgement; a socket that refuses this only answers later.
+    // Nagle's algorithm would delay small responses. A failure here only costs latency.
     let _ = socket.set_nodelay(true);
     let stream = match rt::timeout(HANDSHAKE_MAX, acceptor.accept(socket)).await {
         Some(Ok(stream)) => stream,
         Some(Err(why)) => return tracing::debug!(%peer, %why, "TLS handshake failed"),
-        None => return tracing::debug!(%peer, "TLS handshake took too long"),
+        None => return tracing::debug!(%peer, "TLS handshake timed out"),
     };
     let user = stream.get_ref().1.peer_certificates().and_then(|chain| User::from_certificate(chain.first()?));
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
@@ -214,13 +214,14 @@ async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, 
     }
 }
 
-/// Speaks HTTP with one client until it hangs up, the server stops, or nothing was asked for long.
+/// Serves one connection until the client closes it, the server stops, or it is idle for too long.
 async fn exchange(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<User>, api: &ApiServer) {
     let used = Arc::new(Use::default());
     let (server, counted) = (api.clone(), used.clone());
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         let (api, user, open) = (server.clone(), user.clone(), counted.open());
-        // hyper keeps a place as large as this for as long as the connection or stream lasts: in a box it goes with the answer.
+        // hyper reserves memory for this future for the life of the connection or stream. A box is freed with the
+        // response.
         Box::pin(async move {
             let answer = serve(&api, user, peer, request).await;
             Ok::<_, Infallible>(answer.map(|content| Outgoing { content, open }))
@@ -239,7 +240,7 @@ async fn exchange(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<User>,
     if done.is_none() {
         serving.as_mut().graceful_shutdown();
     }
-    // What is open is answered; a client that has nothing open and does not hang up is not waited for.
+    // Finish open requests, but do not wait for an idle client to close the connection.
     while done.is_none() {
         done = rt::timeout(SHUTDOWN_MAX, serving.as_mut()).await;
         if done.is_none() && used.now() == 0 {
@@ -251,7 +252,7 @@ async fn exchange(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<User>,
     }
 }
 
-/// How a connection is used: what is open, and how much was asked so far.
+/// Counts a connection's total and open requests.
 #[derive(Default)]
 struct Use {
     asked: AtomicU64,
@@ -270,7 +271,7 @@ impl Use {
         Arc::strong_count(&self.open) - 1
     }
 
-    /// Returns once nothing was asked for long and nothing is open. The first request has less time than others.
+    /// Returns when the connection has been idle for too long. The timeout is shorter before the first request.
     async fn idle(&self) {
         let mut patience = HEADER_READ_MAX;
         loop {
@@ -302,7 +303,7 @@ async fn serve(
     let request = Request { method, uri, headers, body: Bytes::new(), user, from: Some(peer.ip()) };
     let response = api.handle_with(request, Box::pin(read_body(&mut body))).await;
     if !body.is_end_stream() {
-        // The server takes little from a client that it does not know.
+        // Unauthenticated clients get tighter limits.
         let unknown = proves_nothing || response.code == StatusCode::UNAUTHORIZED;
         let (bytes_max, time_max) =
             if unknown { (STRANGE_BYTES_MAX, STRANGE_MAX) } else { (PASSED_OVER_BYTES_MAX, PASSED_OVER_MAX) };
@@ -323,11 +324,11 @@ async fn read_body(body: &mut Incoming) -> Result<Bytes, Status> {
             Err(Status::new(413, "RequestEntityTooLarge", message))
         }
         Some(Err(why)) => Err(Status::bad_request(format!("the body of the request could not be read: {why}"))),
-        None => Err(Status::new(408, "Timeout", "the body of the request did not come in time")),
+        None => Err(Status::new(408, "Timeout", "timed out reading the request body")),
     }
 }
 
-/// Lets the rest of a body that nobody reads come, within bounds: a client that is still sending may not read an answer.
+/// Discards the unread rest of a body, within limits. A client that is still sending may not read the response.
 async fn pass_over(mut body: Incoming, bytes_max: usize, time_max: Duration) {
     let reading = async {
         let mut passed = 0;
@@ -337,7 +338,7 @@ async fn pass_over(mut body: Incoming, bytes_max: usize, time_max: Duration) {
             passed += frame.data_ref().map_or(0, Bytes::len);
         }
     };
-    // What does not come in time is cut off with the answer.
+    // After the timeout, respond anyway.
     let _ = rt::timeout(time_max, reading).await;
 }
 
@@ -360,7 +361,7 @@ fn outgoing(response: Response, gzip: bool, upgrade: Option<hyper::upgrade::OnUp
                 drop(rt::spawn("apiserver stream", async move {
                     match upgrade.await {
                         Ok(upgraded) => run(Box::new(TokioIo::new(upgraded))).await,
-                        Err(why) => tracing::debug!(%why, "a connection was not upgraded"),
+                        Err(why) => tracing::debug!(%why, "connection upgrade failed"),
                     }
                 }));
             }
@@ -379,13 +380,13 @@ fn compress(bytes: &[u8]) -> Option<Bytes> {
     encoder.finish().ok().map(Bytes::from)
 }
 
-/// The body of a response: one piece, or pieces as they come.
+/// A response body, complete or streaming.
 enum Answer {
     Whole(Option<Bytes>),
     Pieces(Pieces),
 }
 
-/// A body on its way: until it is sent, its request is open.
+/// A response body that counts its request as open until it is dropped.
 struct Outgoing {
     content: Answer,
     #[expect(dead_code, reason = "held until the body is dropped")]

@@ -1,4 +1,4 @@
-//! What this server counts, under the names that Kubernetes' dashboards ask for, in Prometheus' text format. It counts; it judges nothing.
+//! Request counters and latency histograms, with kube-apiserver's metric names.
 pub mod page;
 
 use crate::limits::METRIC_SHARDS;
@@ -16,10 +16,9 @@ const BOUNDS: [u64; 22] = [
 
 type Fixed = BuildHasherDefault<DefaultHasher>;
 
-/// Counters of one server. What is counted by names of resources is counted for kinds that are served alone, so that no client can
-/// make series without end.
+/// The counters of one server. Only served kinds appear in labels, so clients cannot create unbounded series.
 pub struct Metrics {
-    /// By labels, as they are printed.
+    /// Keyed by the formatted labels.
     requests: DashMap<String, AtomicU64, Fixed>,
     durations: DashMap<String, Durations, Fixed>,
     watch_events: AtomicU64,
@@ -29,7 +28,7 @@ pub struct Metrics {
 
 impl Default for Metrics {
     fn default() -> Self {
-        // How many parts there are must not hang on the machine's cores.
+        // The default shard count depends on the CPU count, which is not deterministic.
         Self {
             requests: DashMap::with_hasher_and_shard_amount(Fixed::default(), METRIC_SHARDS),
             durations: DashMap::with_hasher_and_shard_amount(Fixed::default(), METRIC_SHARDS),
@@ -48,7 +47,7 @@ struct Durations {
 }
 
 impl Metrics {
-    /// One request and its answer.
+    /// Records a completed request.
     pub fn answered(&self, trail: &RequestContext, code: u16, took: Duration) {
         let labels = labels(trail);
         if !trail.long_running() {
@@ -90,7 +89,7 @@ fn count(counts: &DashMap<String, AtomicU64, Fixed>, labels: String) {
     counts.entry(labels).or_default().fetch_add(1, Ordering::Relaxed);
 }
 
-/// The labels of a request but for its code, in the order of their names.
+/// The labels of a request except `code`, sorted by name.
 fn labels(trail: &RequestContext) -> String {
     let dry_run = if trail.dry_run { "All" } else { "" };
     let target = trail.target.as_ref().filter(|_| trail.known);

@@ -1,5 +1,5 @@
-//! Questions to servers that know tokens: JSON over HTTPS, one connection a question, within bounds of time and size. It follows no
-//! redirects, and believes the authorities that it was given and no other.
+//! An HTTPS client for token webhooks and OIDC issuers: JSON, one connection per request, limited in time and size. It
+//! follows no redirects and trusts only the given CAs.
 use crate::limits::{ISSUER_ANSWER_BYTES_MAX, ISSUER_ANSWER_MAX};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -19,19 +19,19 @@ pub struct Client {
     tls: Arc<ClientConfig>,
 }
 
-/// With what a client proves itself, PEM: its certificate and its key.
+/// A client certificate and its key, both PEM.
 pub type ClientIdentity<'a> = (&'a [u8], &'a [u8]);
 
 impl Client {
-    /// A client that believes whom the authorities in `authorities` (PEM) have signed.
+    /// Creates a client that trusts the CA certificates in `authorities` (PEM).
     ///
     /// # Errors
-    /// In words, if a certificate or a key cannot be read.
+    /// If a certificate or the key is invalid.
     pub fn new(authorities: &[u8], own: Option<ClientIdentity<'_>>) -> Result<Self, String> {
         let chain = |pem: &[u8]| -> Result<Vec<CertificateDer<'static>>, String> {
             CertificateDer::pem_slice_iter(pem)
                 .collect::<Result<_, _>>()
-                .map_err(|why| format!("a certificate cannot be read: {why}"))
+                .map_err(|why| format!("invalid certificate: {why}"))
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(chain(authorities)?);
@@ -44,7 +44,7 @@ impl Client {
         let mut tls = match own {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
-                let key = PrivateKeyDer::from_pem_slice(key).map_err(|why| format!("a key cannot be read: {why}"))?;
+                let key = PrivateKeyDer::from_pem_slice(key).map_err(|why| format!("invalid private key: {why}"))?;
                 builder.with_client_auth_cert(chain(certificate)?, key).map_err(|why| why.to_string())?
             }
         };
@@ -52,20 +52,21 @@ impl Client {
         Ok(Self { tls: Arc::new(tls) })
     }
 
-    /// What the server answers: to a GET, or to a POST of `body`.
+    /// Sends a POST with `body`, or a GET without one, and returns the JSON response.
     ///
     /// # Errors
-    /// In words, if it cannot be reached, takes too long, or answers something else than success and JSON.
+    /// On connection failure, timeout, a status other than 2xx, or invalid JSON.
     pub async fn ask(&self, url: &str, body: Option<&Value>, bearer: Option<&str>) -> Result<Value, String> {
         let asking = self.exchange(url, body, bearer);
         let answer = rt::timeout(ISSUER_ANSWER_MAX, asking).await;
-        answer.unwrap_or_else(|| Err("no answer came in time".into())).map_err(|why| format!("{url}: {why}"))
+        answer.unwrap_or_else(|| Err("request timed out".into())).map_err(|why| format!("{url}: {why}"))
     }
 
     async fn exchange(&self, url: &str, body: Option<&Value>, bearer: Option<&str>) -> Result<Value, String> {
         let told = |why: &dyn std::fmt::Display| why.to_string();
         let uri: Uri = url.parse().map_err(|why: hyper::http::uri::InvalidUri| told(&why))?;
-        let host = uri.host().filter(|_| uri.scheme_str() == Some("https")).ok_or("it is no https URL")?;
+        let host =
+            uri.host().filter(|_| uri.scheme_str() == Some("https")).ok_or("the URL must begin with https://")?;
         let plain = host.trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(443);
         let socket = TcpStream::connect((plain, port)).await.map_err(|why| told(&why))?;
@@ -73,8 +74,8 @@ impl Client {
         let stream = TlsConnector::from(self.tls.clone()).connect(name, socket).await.map_err(|why| told(&why))?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|why| told(&why))?;
-        // It ends with the exchange: what went wrong is told to the one who asks.
-        drop(rt::spawn("token question", async move { drop(connection.await) }));
+        // The task ends with the request, which reports any connection error.
+        drop(rt::spawn("outbound https", async move { drop(connection.await) }));
         let method = if body.is_some() { Method::POST } else { Method::GET };
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let authority = uri.authority().map_or(host, |authority| authority.as_str());
@@ -90,8 +91,8 @@ impl Client {
         let read = Limited::new(answer.into_body(), ISSUER_ANSWER_BYTES_MAX).collect().await;
         let bytes = read.map_err(|why| told(&why))?.to_bytes();
         if !code.is_success() {
-            return Err(format!("it answered {code}"));
+            return Err(format!("the server returned {code}"));
         }
-        serde_json::from_slice(&bytes).map_err(|why| format!("its answer is no JSON: {why}"))
+        serde_json::from_slice(&bytes).map_err(|why| format!("the response is not valid JSON: {why}"))
     }
 }

@@ -69,7 +69,7 @@ impl ApiServer {
                 Err(_) => {
                     tracing::error!(path = trail.uri(), "a request panicked");
                     audit::panicked(&self.room, &trail);
-                    Status::internal("this request met a defect of the server; it is in its log").into()
+                    Status::internal("the request handler panicked; see the server's log").into()
                 }
             };
             self.room.metrics.answered(&trail, response.code.as_u16(), rt::now().since(trail.began));

@@ -1,5 +1,4 @@
-//! What every request of this server has at hand: the member, the kinds now served, the ports, the open watches.
-//! It decides nothing.
+//! The state that all requests share: the member, the served kinds, caches and the open watches.
 use crate::audit::sink::Audit;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
@@ -26,28 +25,27 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use store::view::View;
 use tokio::sync::Notify;
 
-/// Where definitions of custom kinds are stored.
+/// The resource name of CustomResourceDefinitions.
 pub const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 
-/// Ids are counted up here, so nobody can choose them to collide: no keys need be drawn for their hashes.
+/// Clients cannot choose watch ids, so the hasher needs no random keys.
 type Fixed = BuildHasherDefault<DefaultHasher>;
 
-/// What a server is made of.
+/// The dependencies of an API server.
 #[derive(Clone)]
 pub struct ServerConfig {
     pub member: Member,
-    /// `None`: no way to nodes; logs and exec answer 503.
+    /// `None`: logs and exec return 503.
     pub nodes: Option<Arc<dyn Nodes>>,
-    /// `None`: nothing under `/rutter/v1/`.
+    /// `None`: `/rutter/v1/` is not served.
     pub operator: Option<Arc<dyn Operator>>,
-    /// Whom it believes.
     pub trust: AuthenticationConfig,
-    /// `None`: no audit stream; who wrote what is in the log in any case.
+    /// `None`: no audit log. The Raft log still records the author of each write.
     pub audit: Option<Audit>,
 }
 
 impl ServerConfig {
-    /// A member, and no ways to anything else.
+    /// A configuration without node streams, administration or audit log.
     #[must_use]
     pub fn new(member: Member) -> Self {
         Self { member, nodes: None, operator: None, trust: AuthenticationConfig::default(), audit: None }
@@ -56,23 +54,19 @@ impl ServerConfig {
 
 pub struct ServerState {
     pub parts: ServerConfig,
-    /// Who knows bearer tokens.
     pub chain: TokenAuthenticators,
-    /// What is served, and was in the pasts that were read lately; the newest first.
+    /// The kinds of the current view and of recently read past views, most recently built first.
     served: RwLock<Vec<Arc<ServedKinds>>>,
-    /// Roles and bindings, ready to be asked.
     pub policies: RbacAuthorizer,
-    /// Flow schemas and priority levels, ready to be asked.
     pub flows: Flows,
     watches: DashMap<u64, WatchInfo, Fixed>,
-    /// What watchers in the same form share.
     pub forms: EncodedEventCache,
     watch_ids: AtomicU64,
     stopping: AtomicBool,
     stop: Notify,
     pub metrics: Metrics,
     pub flight: Arc<MaxInFlight>,
-    /// Views that clients are paging through, by revision, and when they were last asked for.
+    /// Views that clients are paging through, by revision, with the time of last use.
     pages: Mutex<BTreeMap<Revision, (rt::Instant, Arc<View>)>>,
 }
 
@@ -83,7 +77,7 @@ pub struct WatchInfo {
     pub user: Box<str>,
 }
 
-/// The kinds of one set of definitions, and the documents made of them.
+/// The kinds for one set of CustomResourceDefinitions, with their cached discovery and OpenAPI documents.
 pub struct ServedKinds {
     /// Revisions of the definitions that `kinds` was made from, hashed.
     fingerprint: u64,
@@ -96,19 +90,19 @@ impl ServedKinds {
         Self { fingerprint, kinds: Arc::new(kinds), documents: Mutex::default() }
     }
 
-    /// The document called `name`, kept once it is made.
+    /// Returns the JSON document `name`, building it on first use.
     pub fn document(&self, name: &str, make: impl FnOnce(&KindRegistry) -> Option<Value>) -> Option<Bytes> {
         self.made(name, |kinds| make(kinds).map(|value| text_of(&value)))
     }
 
-    /// As `document`, of what is no JSON.
+    /// As `document`, for any format.
     pub fn made(&self, name: &str, make: impl FnOnce(&KindRegistry) -> Option<Bytes>) -> Option<Bytes> {
         let documents = || self.documents.lock().unwrap_or_else(PoisonError::into_inner);
         let known = documents().get(name).cloned();
         if known.is_some() {
             return known;
         }
-        // Some take long: whoever asks for another must not wait for it. Two that make the same keep the first.
+        // Building can be slow, so do it without the lock. If two requests race, the first result is kept.
         let made = make(&self.kinds)?;
         Some(documents().entry(name.to_owned()).or_insert(made).clone())
     }
@@ -146,7 +140,8 @@ impl ServerState {
         self.served(view).kinds.clone()
     }
 
-    /// What is served in `view`. Made anew only when a definition has changed, so a new kind is served as soon as it is applied.
+    /// The kinds served in `view`. They are rebuilt when a definition changes, so a new kind is available as soon as
+    /// its write is applied.
     #[must_use]
     pub fn served(&self, view: &View) -> Arc<ServedKinds> {
         let fingerprint = fingerprint(view);
@@ -156,7 +151,7 @@ impl ServerState {
         }
         let custom = view.list(DEFINITIONS, None).flat_map(|definition| {
             let definition = definition.value();
-            // One whose names others have serves nothing yet, and neither does one that cannot be read.
+            // Skip definitions that are invalid or not established (their names conflict).
             let kinds = names::established(&definition).then(|| api::kinds::custom::from_crd(&definition));
             kinds.and_then(Result::ok).unwrap_or_default()
         });
@@ -171,7 +166,7 @@ impl ServerState {
         made
     }
 
-    /// Keeps a view for the pages that will follow; the one that waited longest makes room.
+    /// Caches a view for the next pages of a list. Evicts the least recently used view.
     pub fn keep_page(&self, view: &Arc<View>) {
         let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
         pages.insert(view.revision(), (rt::now(), view.clone()));
@@ -181,7 +176,6 @@ impl ServerState {
         }
     }
 
-    /// A kept view.
     #[must_use]
     pub fn page(&self, revision: Revision) -> Option<Arc<View>> {
         let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
@@ -190,7 +184,7 @@ impl ServerState {
         Some(view.clone())
     }
 
-    /// Notes an open watch until the ticket is dropped.
+    /// Registers an open watch until the guard is dropped.
     ///
     /// # Errors
     /// 429 if there are too many.
@@ -216,7 +210,7 @@ impl ServerState {
         counts
     }
 
-    /// Ends everything that would not end by itself.
+    /// Ends all watches and other long-running requests.
     pub fn end_streams(&self) {
         self.stopping.store(true, Ordering::SeqCst);
         self.stop.notify_waiters();
@@ -239,7 +233,7 @@ impl ServerState {
     }
 }
 
-/// An open watch's place.
+/// Unregisters a watch when dropped.
 pub struct WatchGuard {
     room: Arc<ServerState>,
     id: u64,

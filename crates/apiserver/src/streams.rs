@@ -1,5 +1,5 @@
-//! What leaves HTTP's request and answer behind: logs, exec, attach, port-forward, proxy. The way to the pod's node is the port
-//! `nodes`; nothing of it touches the log.
+//! Streaming subresources: log, exec, attach, port-forward and proxy. They reach the pod's node through the `nodes`
+//! interface and write nothing to the Raft log.
 mod exec;
 mod exec_spdy;
 mod exec_websocket;
@@ -24,7 +24,7 @@ use crate::request::info::RequestInfo;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
 
-/// Whether the target is one of these.
+/// Whether the target is a streaming subresource.
 #[must_use]
 pub fn is(target: &RequestInfo) -> bool {
     target.group.is_empty()
@@ -35,10 +35,14 @@ pub fn is(target: &RequestInfo) -> bool {
 }
 
 /// # Errors
-/// 404, 400 for a pod or container that has nothing to stream, 501 for what is not offered, and what the node refuses with.
+/// 404, 400 if the pod or container cannot be streamed, 405 under `/asof/`, or the node's error.
 pub async fn stream(call: ResourceRequest) -> Result<Response, Status> {
     if call.past.is_some() {
-        return Err(Status::new(405, "MethodNotAllowed", "a past pod has no streams"));
+        return Err(Status::new(
+            405,
+            "MethodNotAllowed",
+            "logs, exec, attach, port-forward and proxy are not available under /asof/",
+        ));
     }
     match call.target.subresource.as_str() {
         "log" => log::log(&call).await,

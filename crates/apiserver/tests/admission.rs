@@ -1,4 +1,4 @@
-//! Admission at the door: what a client is refused, given and told.
+//! Admission as clients see it: rejections, mutations and warnings.
 
 use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;

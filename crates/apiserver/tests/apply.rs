@@ -1,4 +1,4 @@
-//! Server-side apply through its endpoints: what an applied document must say, who owns a Scale, what a client may say of owners.
+//! Server-side apply through the API: required fields, ownership of a Scale, and client-supplied managed fields.
 
 use crate::serve;
 use crate::serve::{Reply, ask};
@@ -112,14 +112,14 @@ async fn kubectl_goes_from_its_own_apply_to_the_servers() {
     let reply =
         ask(&server, "POST", &format!("{maps}?fieldManager=kubectl-client-side-apply"), &[], made.to_string()).await;
     assert_eq!(reply.code, 201, "{}", reply.body);
-    // Another name is another one.
+    // A different field manager gets a conflict.
     let other = apply(&server, &path, "other", &config("2")).await;
     assert_eq!(other.code, 409, "{}", other.body);
     let applied = apply(&server, &path, "kubectl", &config("2")).await;
     assert_eq!((applied.code, &applied.json()["data"]["a"]), (200, &json!("2")), "{}", applied.body);
     let last = applied.json()["metadata"]["annotations"][LAST].as_str().map(str::to_owned).expect("it is kept");
     assert_eq!(serde_json::from_str::<Value>(&last).expect("JSON"), config("2"));
-    // What somebody else has changed since is theirs.
+    // A field that another manager has changed since then belongs to that manager.
     let changed = ask(&server, "PATCH", &format!("{path}?fieldManager=editor"), &MERGE, r#"{"data":{"a":"9"}}"#).await;
     assert_eq!(changed.code, 200, "{}", changed.body);
     let refused = apply(&server, &path, "kubectl", &config("3")).await;

@@ -1,4 +1,4 @@
-//! What is remembered of requests: audit events by policy, notes in the log, counters.
+//! Audit events by policy, command notes in the log, and metrics.
 
 use crate::serve;
 use crate::serve::{ask, ask_as};
@@ -23,7 +23,7 @@ impl Sink for Kept {
 }
 
 impl Kept {
-    /// What was told since the last time, as `stage level verb name code`.
+    /// The events since the last call, as `stage level verb name code`.
     fn told(&self) -> Vec<String> {
         let events = std::mem::take(&mut *self.0.lock().expect("unpoisoned"));
         let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
@@ -140,7 +140,7 @@ async fn what_is_done_within_pods_is_remembered_whatever_the_policy_says() {
     assert_eq!(kept.told(), told);
 }
 
-/// A sink that is full until it is let go.
+/// A sink that is full until it is notified.
 #[derive(Default)]
 struct Full(tokio::sync::Notify);
 

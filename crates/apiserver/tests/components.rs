@@ -1,5 +1,5 @@
-//! What kube-scheduler, kube-controller-manager, kubelet and kube-proxy ask when they join, by their own names: the bootstrap roles let
-//! them, and each request is answered as they expect. `components/requests.txt` is the table.
+//! Replays the startup requests of kube-scheduler, kube-controller-manager, kubelet and kube-proxy
+//! (`components/requests.txt`) under their own user names. The default roles must allow each request.
 
 use crate::serve;
 use apiserver::http::request::Request;
@@ -9,7 +9,7 @@ use hyper::{HeaderMap, Method};
 
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1, application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
-/// `$NAME` of a node or pod is its uid.
+/// Replaces `$NAME` of a node or pod with its uid.
 async fn with_uids(server: &ApiServer, body: &str) -> String {
     let mut text = body.to_owned();
     for (mark, path) in [("$n1", "/api/v1/nodes/n1"), ("$p", "/api/v1/namespaces/default/pods/p")] {

@@ -1,4 +1,4 @@
-//! What Kubernetes' own tests and its Go client do that no other test here does, step by step as they do it.
+//! Request sequences from Kubernetes' conformance tests and client-go that no other test covers.
 
 use crate::serve::{Reply, alone, ask, with_pod};
 use api::codec::protobuf::encode::Printer;
@@ -37,7 +37,7 @@ async fn a_condition_without_its_key_is_no_reason_to_refuse() {
     let patched = send(&server, "PATCH", &format!("{DEFINITIONS}/boats.sea.io/status"), "json-patch+json", patch).await;
     assert_eq!(patched.code, 200, "{}", patched.body);
     assert_eq!(patched.json()["status"]["conditions"][0]["message"], "patched");
-    // What lacks a key is for validation to refuse, with its causes.
+    // Validation rejects a list item that lacks its key, and reports the causes.
     let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i", "ports": [{"name": "x"}]}]}});
     let refused = send(&server, "POST", "/api/v1/namespaces/default/pods", "json", pod).await;
     assert!(refused.code == 422 && refused.body.contains("containers[0].ports[0].containerPort"), "{}", refused.body);
@@ -57,7 +57,7 @@ async fn claims_and_their_templates_are_objects_as_any() {
     let applied =
         send(&server, "PATCH", &format!("{path}/t?fieldManager=m&force=true"), "apply-patch+yaml", template).await;
     assert_eq!(applied.code, 200, "{}", applied.body);
-    // Of the four keys of a device's status one may be left out.
+    // One of the four keys of a device status is optional.
     made(&server, &format!("{CLAIMS}/resourceclaims"), json!({"metadata": {"name": "c"}, "spec": spec})).await;
     let device = json!({"driver": "d.io", "pool": "p", "device": "dev"});
     let result = json!({"driver": "d.io", "pool": "p", "device": "dev", "request": "r"});
@@ -76,7 +76,7 @@ async fn approving_and_status_bring_metadata_along() {
     let body = json!({"metadata": {"name": "r"}, "spec": {"request": api::format::base64::encode(pem.as_bytes()),
         "signerName": "example.com/any", "usages": ["client auth"]}});
     made(&server, REQUESTS, body).await;
-    // What is decided is true: nothing else is a decision.
+    // Approved and Denied conditions must have the status True.
     let decision = |kind: &str, status: &str| json!({"type": kind, "status": status, "reason": "r"});
     for (conditions, why) in [
         (json!([decision("Approved", "False")]), "status.conditions[0].status: Unsupported value: \\\"False\\\""),
@@ -233,7 +233,7 @@ async fn a_patch_that_makes_no_object_is_unprocessable() {
     }
 }
 
-/// A field of a message on the wire.
+/// Encodes a length-delimited protobuf field.
 fn field(number: u8, payload: &[u8]) -> Vec<u8> {
     [&[number << 3 | 2, u8::try_from(payload.len()).expect("short")], payload].concat()
 }
@@ -241,7 +241,7 @@ fn field(number: u8, payload: &[u8]) -> Vec<u8> {
 #[tokio::test]
 async fn empty_texts_that_go_sends_are_kept_where_they_say_something() {
     let server = alone().await;
-    // A Lease that nobody holds any more, as client-go's leader election lets go of it: a pointer to an empty text.
+    // client-go's leader election releases a Lease by setting the holder to a pointer to an empty string.
     let meta = field(1, b"l");
     let lease = [field(1, &meta), field(2, &field(1, b""))].concat();
     let kind = [field(1, b"coordination.k8s.io/v1"), field(2, b"Lease")].concat();
@@ -251,7 +251,7 @@ async fn empty_texts_that_go_sends_are_kept_where_they_say_something() {
     assert_eq!(reply.code, 201, "{}", reply.body);
     let lease = ask(&server, "GET", &format!("{path}/l"), &[], "").await.json();
     assert_eq!(lease["spec"], json!({"holderIdentity": ""}));
-    // An empty text that Go would not print is none.
+    // Empty strings that Go would omit are dropped.
     let pod = json!({"metadata": {"name": "p"}, "spec": {"hostname": "", "containers": [{"name": "c", "image": "i", "workingDir": "", "env": [{"name": "A", "value": ""}]}]}});
     let pod = made(&server, "/api/v1/namespaces/default/pods", pod).await;
     assert!(pod["spec"]["hostname"].is_null() && pod["spec"]["containers"][0]["workingDir"].is_null(), "{pod}");

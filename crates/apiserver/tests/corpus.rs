@@ -1,9 +1,9 @@
-//! What the fuzzer begins with, and what it has found and was mended, taken once by its target: without the fuzzer, in a second.
+//! Runs the fuzz corpus (seeds and fixed findings) through its target once, without the fuzzer.
 
 use crate::targets;
 use std::path::Path;
 
-/// In debug builds, on a busy machine.
+/// Time limit per input, large enough for a debug build on a busy machine.
 const MILLIS_MAX: u128 = 5_000;
 
 #[test]
@@ -18,7 +18,7 @@ fn every_input_that_is_kept_is_taken() {
         for file in files {
             let bytes = std::fs::read(&file).expect("a file");
             let began = rt::now();
-            // The name first, so that a panic is known by it.
+            // Print the name first, to identify the input if it panics.
             println!("{}", file.display());
             run(&bytes);
             let took = rt::now().since(began).as_millis();

@@ -1,5 +1,5 @@
-//! Custom kinds as clients meet them: definitions refused and established, objects pruned, defaulted, validated and selected, versions
-//! side by side, names in conflict, and the end of a kind.
+//! Custom resources: validating and establishing definitions; pruning, defaulting, validating and selecting objects;
+//! multiple versions; name conflicts; deleting a definition.
 
 use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
@@ -250,7 +250,7 @@ async fn unknown_and_doubled_fields_are_told() {
     let warned = ask(&server, "POST", BOATS, &[], body).await;
     assert_eq!((warned.code, warned.headers.get_all("warning").iter().count()), (201, 4), "{:?}", warned.headers);
     assert_eq!(warned.json()["spec"]["hull"]["metadata"], json!({}));
-    // Applied, they are refused in other words.
+    // Server-side apply rejects them with another message.
     let applied = |body: &'static str| {
         let path = format!("{BOATS}/b?fieldManager=m&fieldValidation=Strict");
         let server = server.clone();
@@ -282,7 +282,7 @@ async fn what_was_wrong_and_is_not_touched_does_not_stand_in_the_way() {
     let change = json!({"spec": {"versions": [version("v1", true, tighter)]}}).to_string();
     let path = format!("{DEFINITIONS}/boats.rutter.dev");
     assert_eq!(ask(&server, "PATCH", &path, &[MERGE], change).await.code, 200);
-    // The new default is there at once, in every way of reading.
+    // Every kind of read shows the new default immediately.
     let one = format!("{BOATS}/a");
     assert_eq!(get(&server, &one).await["spec"]["crew"], 3);
     assert_eq!(get(&server, BOATS).await["items"][0]["spec"]["crew"], 3);
@@ -396,7 +396,7 @@ async fn many_kinds_come_and_go() {
     let refused =
         post(&server, "/apis/rutter.dev/v1/namespaces/default/b0s", &json!({"metadata": {"name": "x"}})).await;
     assert_eq!(refused.code, 405, "{}", refused.body);
-    // The controller takes the finalizer off; here a client does.
+    // No controller runs here, so the test removes the finalizer.
     for number in 0..70 {
         let path = format!("{DEFINITIONS}/b{number}s.rutter.dev");
         ask(&server, "DELETE", &path, &[], "").await;

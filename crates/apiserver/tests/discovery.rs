@@ -1,4 +1,4 @@
-//! Discovery against the table of Kubernetes' own resources, in both its forms, and OpenAPI as it is served.
+//! Legacy and aggregated discovery, compared with Kubernetes' resource table; and the OpenAPI endpoints.
 
 use crate::serve;
 use crate::serve::{alone, ask, ask_as};
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 const VERBS: &str = "create,delete,deletecollection,get,list,patch,update,watch";
 
-/// What legacy discovery says of each resource, by group version and name; subresources too.
+/// The expected legacy discovery entry of each resource and subresource, by group version and name.
 fn wanted() -> BTreeMap<(String, String), Value> {
     let (mut found, mut at) = (BTreeMap::new(), (String::new(), String::new(), false));
     let list = |text: &str| Value::from(text.split(',').filter(|word| *word != "-").collect::<Vec<_>>());
@@ -46,7 +46,7 @@ fn list(value: &Value) -> &Vec<Value> {
     value.as_array().expect("a list")
 }
 
-/// As a Kubernetes API server tells them.
+/// Storage version hashes as kube-apiserver reports them.
 const HASHES: [(&str, &str, &str); 7] = [
     ("v1", "configmaps", "qFsyl6wFWjQ="),
     ("v1", "endpoints", "fWeeMqaN/OA="),
@@ -224,7 +224,7 @@ async fn openapi_v3_is_kept_by_its_hash() {
     let plain = get(&server, "/openapi/v3/apis/apps/v1", "application/json").await;
     assert_eq!((plain.code, plain.headers.get("expires")), (200, None));
     assert_eq!(get(&server, "/openapi/v3/apis/nope/v1", "application/json").await.code, 404);
-    // In protobuf there is none: who takes JSON too is given that.
+    // OpenAPI v3 is not served as protobuf; a client that also accepts JSON gets JSON.
     for form in ["spec.v3.v1.0", "spec.v3@v1.0"] {
         let protobuf = format!("application/com.github.proto-openapi.{form}+protobuf");
         assert_eq!(get(&server, "/openapi/v3/apis/apps/v1", &protobuf).await.code, 406);

@@ -1,4 +1,4 @@
-//! Evictions and the budgets that allow them: what they cost, whom they spare, and that many at once spend nothing twice.
+//! Evictions and PodDisruptionBudgets, including concurrent evictions against one budget.
 
 use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
@@ -45,7 +45,7 @@ async fn state(server: &ApiServer, name: &str, ready: bool) {
     assert_eq!(send(server, "PATCH", &format!("{PODS}/{name}/status"), status).await.code, 200);
 }
 
-/// A budget, counted as its controller would: healthy, desired, allowed.
+/// Creates a budget with the status that its controller would write: healthy, desired, allowed.
 async fn budget(server: &ApiServer, spec: Value, counts: [i64; 3]) {
     let mut body = json!({"metadata": {"name": "b"}, "spec": {"selector": {"matchLabels": {"app": "a"}}}});
     for (member, value) in spec.as_object().expect("members") {

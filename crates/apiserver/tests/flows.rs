@@ -1,4 +1,4 @@
-//! Flow schemas and priority levels as clients meet them: those of every cluster, their verbs, and the headers that tell a request's own.
+//! Flow schemas and priority levels: the defaults, their verbs, and the response headers that classify a request.
 
 use crate::serve::{Reply, alone, ask, ask_as};
 use apiserver::identity::User;
@@ -13,7 +13,7 @@ async fn uid(api: &ApiServer, path: &str) -> String {
     found["metadata"]["uid"].as_str().unwrap_or_else(|| panic!("{path}: {found}")).to_owned()
 }
 
-/// The uids of schema and level that an answer tells.
+/// The flow schema and priority level uids in the response headers.
 fn told(reply: &Reply) -> (Option<&str>, Option<&str>) {
     let of = |name: &str| reply.headers.get(name).map(|value| value.to_str().expect("text"));
     (of("x-kubernetes-pf-flowschema-uid"), of("x-kubernetes-pf-prioritylevel-uid"))
@@ -39,7 +39,7 @@ async fn a_request_is_told_its_schema_and_level() {
     assert_eq!(told(&ask_as(&api, None, "GET", "/api/v1/pods", &[], "").await), (None, None), "nobody is of no flow");
     let watch = ask(&api, "GET", "/api/v1/pods?watch=1&timeoutSeconds=1", &[], "").await;
     assert_eq!(told(&watch), both(&exempt));
-    // One's own, from the moment it is made, and no longer than it is there.
+    // A custom schema applies from its creation until its deletion.
     let level = json!({"metadata": {"name": "own"}, "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Reject"}}}});
     let schema = json!({"metadata": {"name": "own"}, "spec": {"matchingPrecedence": 9, "priorityLevelConfiguration": {"name": "own"},
         "rules": [{"subjects": [{"kind": "User", "user": {"name": "ann"}}], "resourceRules": [

@@ -1,5 +1,5 @@
-//! Recorded exchanges of a Kubernetes API server (1.28, one request after another), asked of ours. Everything is compared but what a
-//! cluster gives itself: uids, revisions, times, generated names. What still differs is listed with its reason, and only that.
+//! Replays requests that were recorded from kube-apiserver 1.28 and compares the responses. Generated values (uids,
+//! revisions, times, names) are ignored. Every remaining difference must be listed with its reason.
 
 use crate::serve::{Reply, alone, ask, ask_as};
 use apiserver::identity::User;
@@ -7,24 +7,24 @@ use apiserver::server::ApiServer;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// What differs, and why.
+/// Known differences and their reasons.
 const DIFFERS: &[(&str, &str)] = &[
     ("version", "it is another version, and not compiled by Go"),
-    ("api legacy", "addresses by client: no client of this century asks for them"),
+    ("api legacy", "serverAddressByClientCIDRs, which current clients do not use"),
     ("create wrong kind", "the words of Go's conversion"),
     ("get yaml", "quotes round keys that have a colon or a dot"),
     ("get future rv", "the revision that is current"),
     ("get as Table", "columns are described by their names only"),
-    ("list", "each item says its kind, for its bytes are those of a get"),
-    ("list limit", "each item says its kind"),
-    ("list continue", "each item says its kind"),
-    ("list bad continue", "the words of Go's JSON"),
+    ("list", "each item includes its kind, because lists reuse the stored bytes"),
+    ("list limit", "each item includes its kind"),
+    ("list continue", "each item includes its kind"),
+    ("list bad continue", "the error message of Go's JSON parser"),
     ("list rv exact old", "nothing is compacted: the past can be read"),
     ("list rv future", "the revision that is current"),
     ("list Table", "columns are described by their names only"),
     ("list Table includeObject=None", "columns are described by their names only"),
     ("watch old rv", "nothing is compacted: the past can be watched from"),
-    ("watch future rv", "who asks for a revision that nobody has is told so"),
+    ("watch future rv", "a watch from a future revision fails instead of waiting"),
     ("watch sendInitialEvents unsupported", "it is supported, as in later versions"),
     ("watch Table", "columns are described by their names only"),
     ("ssa force", "no controllers run here"),
@@ -36,16 +36,16 @@ const DIFFERS: &[(&str, &str)] = &[
     ("list deployments Table", "no controllers run here"),
     (
         "pod create defaults",
-        "pods have a generation, as in later versions; the name of the token volume; who owns a list that Go always writes",
+        "pods have a generation, as in later versions; the name of the token volume; the field manager of a list that Go always writes",
     ),
     ("pod after bind", "as it was created"),
     ("pod log no node", "no nodes are here"),
-    ("pod immutable field", "the words of Go's diff"),
+    ("pod immutable field", "the text of Go's diff"),
     ("delete foreground deployment", "no controllers run here"),
-    ("sar", "the reason is told; what nobody keeps has no owners"),
+    ("sar", "the reason is included; reviews have no managed fields"),
     ("ssr", "certificates give no uid"),
     ("oidc", "tokens are signed with ES256; each cluster has names of its own for issuer and keys"),
-    ("service create", "who owns a struct that Go always writes, and what is allocated"),
+    ("service create", "the field manager of a struct that Go always writes, and allocated values"),
 ];
 
 #[derive(serde::Deserialize)]
@@ -61,22 +61,22 @@ struct Exchange {
     response: String,
 }
 
-/// What a cluster gives itself, and another gives otherwise: as recorded, and as it is here.
+/// Maps the recorded cluster's generated values to this cluster's.
 #[derive(Default)]
 struct Given {
     known: BTreeMap<String, String>,
 }
 
 impl Given {
-    /// A request as it was recorded, in the words of this cluster.
+    /// Replaces recorded generated values with this cluster's.
     fn translate(&self, text: &str) -> String {
         let mut known: Vec<_> = self.known.iter().collect();
-        // The longest first, for a short one may be a part of it.
+        // Replace the longest first, because it may contain a shorter one.
         known.sort_by_key(|(theirs, _)| usize::MAX - theirs.len());
         known.into_iter().fold(text.to_owned(), |text, (theirs, ours)| text.replace(theirs.as_str(), ours))
     }
 
-    /// Notes what both gave, and takes it out of both; what is said of it in sentences is said in this cluster's words.
+    /// Records the generated values of both responses and removes them. Translates such values inside messages.
     fn learn(&mut self, theirs: &mut Value, ours: &mut Value) {
         match (theirs, ours) {
             (Value::Object(theirs), Value::Object(ours)) => {
@@ -109,7 +109,7 @@ impl Given {
     }
 }
 
-/// Both say something, and as much.
+/// Whether both values are present and have the same shape.
 fn same_form(theirs: &Value, ours: &Value) -> bool {
     match (theirs, ours) {
         (Value::Array(theirs), Value::Array(ours)) => theirs.len() == ours.len(),
@@ -117,7 +117,7 @@ fn same_form(theirs: &Value, ours: &Value) -> bool {
     }
 }
 
-/// Members whose values are a cluster's own.
+/// Fields with generated values.
 const GIVEN: [&str; 13] = [
     "uid",
     "resourceVersion",
@@ -134,7 +134,7 @@ const GIVEN: [&str; 13] = [
     "cells",
 ];
 
-/// The body as values: one of JSON, or of each line of a watch; text if it is neither.
+/// Parses a body as JSON or as watch lines; otherwise returns it as a string.
 fn values(text: &str) -> Vec<Value> {
     let lines: Result<Vec<Value>, _> = serde_json::Deserializer::from_str(text).into_iter::<Value>().collect();
     match lines {
@@ -143,7 +143,7 @@ fn values(text: &str) -> Vec<Value> {
     }
 }
 
-/// The recording keeps the beginning of a long body only.
+/// Whether the recording truncated the body.
 fn cut(exchange: &Exchange) -> bool {
     exchange.response.len() % 100 == 0 && values(&exchange.response)[0].is_string()
 }
@@ -167,7 +167,7 @@ fn differences(at: &str, theirs: &Value, ours: &Value, found: &mut Vec<String>) 
     }
 }
 
-/// Who asked.
+/// The user of a recorded request.
 fn user(label: &str) -> Option<User> {
     match label {
         "anonymous" => None,
@@ -176,7 +176,7 @@ fn user(label: &str) -> Option<User> {
     }
 }
 
-/// What the controllers of the recorded cluster had made in the new namespace.
+/// Creates the objects that the recorded cluster's controllers had put in the new namespace.
 async fn as_controllers_do(server: &ApiServer) {
     let body = serde_json::json!({"metadata": {"name": "kube-root-ca.crt"}}).to_string();
     let made = ask(server, "POST", "/api/v1/namespaces/g/configmaps", &[], body).await;
@@ -189,7 +189,7 @@ fn compare(exchange: &Exchange, reply: &Reply, given: &mut Given) -> Vec<String>
         found.push(format!("status: {} is {} here: {}", exchange.status, reply.code, reply.body));
         return found;
     }
-    // `Cache-Control` is set where HTTP is spoken.
+    // The HTTP layer sets `Cache-Control`, and this test bypasses it.
     for name in ["Content-Type", "Warning", "Retry-After"] {
         let theirs = exchange.headers.get(name).map(String::as_str);
         let ours = reply.headers.get(name).and_then(|value| value.to_str().ok());

@@ -1,4 +1,5 @@
-//! The doors: TLS, HTTP and WebSocket as strangers use them. Whatever they send, the server answers or hangs up, and goes on.
+//! TLS, HTTP and WebSocket over real sockets. On malformed input the server must respond or disconnect, and keep
+//! serving.
 
 use crate::serve;
 use crate::serve::clock::with_clock;
@@ -33,11 +34,10 @@ async fn tls(https: &serve::Https, known: bool) -> tokio_rustls::client::TlsStre
     tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await.expect("a handshake")
 }
 
-/// Sends raw bytes over TLS, and reads until the server hangs up or is silent for long.
-/// For what comes, however busy the machine is.
+/// Timeout for expected responses, long enough for a busy machine.
 const LONG: Duration = Duration::from_secs(30);
 
-/// What is answered: within `time`, or nothing.
+/// Sends raw bytes over TLS, and reads until the server disconnects or `time` has passed.
 async fn raw(https: &serve::Https, known: bool, bytes: &[u8], time: Duration) -> String {
     let mut stream = tls(https, known).await;
     // The server may hang up before it has read everything.
@@ -65,7 +65,7 @@ async fn strangers_do_no_harm() {
         (format!("GET /api/v1/pods/%zz HTTP/1.1\r\n{close}\r\n"), true, "HTTP/1.1 404"),
         (format!("GET /api/v1/pods?a=%zz HTTP/1.1\r\n{close}\r\n"), true, "HTTP/1.1 400"),
         (format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 9999999999\r\n\r\n"), true, ""),
-        // The body of a stranger is not waited for.
+        // The server does not wait for the body of an unauthenticated request.
         (format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 1000\r\n\r\n"), false, "HTTP/1.1 401"),
         (
             format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 9999999999\r\n\r\n"),
@@ -149,7 +149,7 @@ async fn logs_and_commands_reach_the_node() {
     socket.send(Message::Binary(vec![255, 0].into())).await.expect("sent");
     let mut channels = Vec::new();
     while let Some(Ok(message)) = socket.next().await {
-        // An empty message says that the way is open.
+        // An empty message only signals that the stream is ready.
         if let Message::Binary(bytes) = message
             && bytes.len() > 1
         {
@@ -182,7 +182,7 @@ async fn a_watch_sends_its_head_at_once_and_ends_with_the_server() {
     assert!(stopped.is_some(), "an open watch does not hold the server up");
 }
 
-/// A request that is being made when the server stops is answered; nobody new is.
+/// A stopping server completes requests in flight and accepts no new connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_in_flight_is_answered_before_the_end() {
     let https = serve::https(serve::alone().await).await;
@@ -205,7 +205,7 @@ async fn what_is_in_flight_is_answered_before_the_end() {
     assert!(rt::timeout(Duration::from_secs(1), stopping).await.is_some(), "then it is over");
 }
 
-/// What a client may send and then say nothing more, and whether its connection then ends.
+/// Each case is the client's last bytes, and whether the server must then close the connection.
 #[test]
 fn idle_connections_end() {
     const WATCH: &[u8] = b"GET /api/v1/configmaps?watch=1 HTTP/1.1\r\nHost: x\r\n\r\n";
@@ -215,7 +215,7 @@ fn idle_connections_end() {
             (&b""[..], true),
             (b"PRI * HTT", true),
             (b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n", true),
-            // A greeting in HTTP/2, with empty settings.
+            // The HTTP/2 preface with empty settings.
             (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0", true),
             (WATCH, false),
         ] {

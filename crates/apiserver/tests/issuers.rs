@@ -1,4 +1,4 @@
-//! Tokens that others know: an issuer of OpenID Connect and a webhook, each over HTTPS in this process.
+//! External authenticators: an OIDC issuer and a token webhook, both served over HTTPS in this process.
 
 use crate::serve::ask_as;
 use apiserver::authentication::config;
@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// What a pretended server answers to a path and a body.
+/// A fake server's response to a path and a body.
 type Answer = Arc<dyn Fn(&str, &Value) -> (u16, Value) + Send + Sync>;
 
-/// Serves `answer` over HTTPS; gives the address and the authority (PEM) to believe.
+/// Serves `answer` over HTTPS. Returns the URL and the CA certificate (PEM).
 async fn serve(answer: impl Fn(&str) -> Answer) -> (String, String) {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -41,7 +41,7 @@ async fn serve(answer: impl Fn(&str) -> Answer) -> (String, String) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("https://{}", listener.local_addr().expect("an address"));
     let answer = answer(&url);
-    drop(rt::spawn("a pretended server", async move {
+    drop(rt::spawn("fake server", async move {
         while let Ok((socket, _)) = listener.accept().await {
             let (acceptor, answer) = (acceptor.clone(), answer.clone());
             drop(rt::spawn("a connection", async move {

@@ -1,12 +1,12 @@
-//! Transcripts of stock kubectl against the server: each `$ ` line is run, what follows must be what it prints.
-//! `[..]` stands for any text within a line, a line `...` for any lines.
+//! Transcripts of stock kubectl: each `$ ` line is run, and its output must match the following lines. `[..]` matches
+//! any text within a line, and a line `...` matches any lines.
 
 use crate::serve;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-/// The kubectls that are tried, by the minor version they are of.
+/// The kubectl versions under test.
 const KUBECTLS: [&str; 2] = ["1.32", "1.35"];
 
 fn kubectl(version: &str) -> PathBuf {
@@ -131,7 +131,7 @@ macro_rules! transcripts {
 
 transcripts!(first_steps, apply, owners, changes, reading, typed, past);
 
-/// Streams need a node behind the server, so they are told here and not in a transcript.
+/// Streams need a fake node, so they are not tested in a transcript.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streams() {
     use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};

@@ -1,5 +1,5 @@
-//! Every limit of what a request may ask for: as much as it allows is taken, and one more is refused with a Status that says so.
-//! What a body as a whole may have is the transport's to count: `tests/https.rs`.
+//! Request limits: a request at the limit succeeds, and one above it is rejected with a clear Status. `tests/https.rs`
+//! covers the total body size.
 
 use crate::serve;
 use crate::serve::{alone, ask};
@@ -12,14 +12,14 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const JSON_PATCH: &str = "Content-Type: application/json-patch+json";
 const YAML: &str = "Content-Type: application/yaml";
 
-/// A request, its header and body, the code of its answer and what that says.
+/// A request with its header and body, and the expected code and message.
 type Row = (&'static str, &'static str, String, &'static str, String, u16, &'static str);
 
 fn map(meta: Value, data: Value) -> String {
     json!({"metadata": meta, "data": data}).to_string()
 }
 
-/// A value that nests so deeply, in a config map's data.
+/// A ConfigMap with a value that is nested `levels` deep.
 fn nested(levels: usize) -> String {
     format!(r#"{{"metadata":{{"name":"n"}},"x":{}{}}}"#, "[".repeat(levels), "]".repeat(levels))
 }
@@ -116,7 +116,7 @@ async fn what_is_too_much_is_refused_and_said() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Of many unknown fields as many are told as Kubernetes tells, and the warnings have an end.
+/// The number of reported unknown fields and the size of the warnings are limited as in Kubernetes.
 #[tokio::test]
 async fn complaints_have_an_end() {
     let api = alone().await;
@@ -129,7 +129,7 @@ async fn complaints_have_an_end() {
     assert!(warned.code == 201 && warnings > 1_000 && warnings < 8 * 1024, "{warnings}");
 }
 
-/// A custom object that nests as deeply as one may, its managed fields included, in a thread with half the stack that a server's has.
+/// A custom object of maximum depth, including its managed fields, needs at most half of a server thread's stack.
 #[test]
 fn depth_fits_the_stack() {
     const STACK: usize = 1024 * 1024;
@@ -156,7 +156,7 @@ async fn deepest() {
         let spec = "{\"a\":".repeat(levels) + &bottom.to_string() + &"}".repeat(levels);
         format!(r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},"spec":{spec}}}"#)
     };
-    // Managed fields nest a little more deeply than what they are of.
+    // Managed fields are nested a little deeper than the fields that they describe.
     let levels = JSON_DEPTH_MAX - 7;
     let refused = ask(&server, "POST", wells, &[], body(JSON_DEPTH_MAX - 2, 1)).await;
     assert_eq!(refused.code, 400, "{}", &refused.body[..200.min(refused.body.len())]);
@@ -191,7 +191,7 @@ async fn deepest() {
     assert_eq!(ask(&server, "DELETE", well, &[], "").await.code, 200);
 }
 
-/// Built-in kinds that hold what they like: schemas within schemas, and the state of whoever keeps revisions.
+/// Built-in kinds with arbitrary nesting: CustomResourceDefinition schemas and ControllerRevision data.
 async fn deep_built_in() {
     let server = alone().await;
     let definition = |levels: usize| {
@@ -235,7 +235,7 @@ async fn deep_built_in() {
     }
 }
 
-/// Of an answer that is no text.
+/// The status code of a binary response.
 async fn code_of(server: &apiserver::server::ApiServer, path: &str, headers: &[(&'static str, &'static str)]) -> u16 {
     let headers = headers.iter().map(|(name, value)| {
         (hyper::header::HeaderName::from_static(name), hyper::header::HeaderValue::from_static(value))

@@ -1,11 +1,11 @@
-//! A write that changes nothing moves nothing: neither the object's revision nor the cluster's, whichever way it is written.
+//! A no-op write changes neither the object's revision nor the cluster's, for every write verb.
 
 use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// An object of every kind that the fuzzer begins with.
+/// One object of each kind, from the fuzz corpus.
 fn objects() -> Vec<Value> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/json");
     let mut files: Vec<_> =
@@ -15,7 +15,7 @@ fn objects() -> Vec<Value> {
     files.iter().filter_map(read).filter(|object| object["kind"].is_string() && object["dta"].is_null()).collect()
 }
 
-/// Where objects of its kind are.
+/// The collection URL for the object's kind.
 async fn collection(api: &ApiServer, object: &Value) -> String {
     let version = object["apiVersion"].as_str().expect("a version");
     let root = if version.contains('/') { format!("/apis/{version}") } else { format!("/api/{version}") };
@@ -37,14 +37,14 @@ async fn patch(api: &ApiServer, path: &str, way: &str, body: &Value) -> Reply {
     ask(api, "PATCH", path, &[way.as_str(), "User-Agent: m"], body.to_string()).await
 }
 
-/// Each way to write what is there already.
+/// Writes the unchanged object in every possible way.
 async fn written(api: &ApiServer, path: &str, live: &Value, config: &Value) -> Vec<(&'static str, Reply)> {
     let mut bare = live.clone();
     for member in ["resourceVersion", "uid", "creationTimestamp", "managedFields", "generation"] {
         bare["metadata"].as_object_mut().expect("metadata").remove(member);
     }
-    // A pod that was posted says nothing of what admission gave it, and would take it away.
-    // Admission gives a node a taint too, and claims and volumes a finalizer.
+    // Admission adds fields to pods, a taint to nodes, and a finalizer to claims and volumes. Writing the original
+    // object would remove them.
     let given = ["Pod", "Node", "PersistentVolume", "PersistentVolumeClaim"];
     let config = if given.iter().any(|kind| live["kind"] == *kind) { &bare } else { config };
     let unchanged =
@@ -91,14 +91,14 @@ async fn what_changes_nothing_moves_nothing() {
             if !(matches!(reply.code, 200) || (reply.code == 415 && way.contains("strategic"))) {
                 wrong.push(format!("{path}: {way}: {} {}", reply.code, reply.body));
             } else if way.starts_with("apply") {
-                // The first apply noted who applies: that alone moved the cluster, as is seen below.
+                // The first apply recorded its field manager. The check below shows that nothing else changed.
                 let now = ask(&api, "GET", &path, &[], "").await.json();
                 assert_eq!(reply.json(), now, "{path}: {way}");
             } else if reply.json()["metadata"]["resourceVersion"] != live["metadata"]["resourceVersion"] {
                 wrong.push(format!("{path}: {way} makes\n{}\nof\n{live}", reply.body));
             }
         }
-        // The first apply noted who owns what, and nothing else moved.
+        // Only the first apply, which records field ownership, may create a revision.
         let now = moved(&api).await;
         let count = |revision: &Value| revision.as_str().and_then(|text| text.parse::<u64>().ok()).expect("a revision");
         if count(&now) > count(&before) + 1 {

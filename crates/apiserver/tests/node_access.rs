@@ -1,4 +1,4 @@
-//! What a node may read and write over HTTPS: tables of the Node authorizer and of NodeRestriction, asked through the API.
+//! Table tests of the Node authorizer and NodeRestriction, through the API.
 
 use crate::serve::{Reply, alone, ask, ask_as};
 use apiserver::identity::{AGENT, NODES, User};
@@ -33,7 +33,7 @@ fn pod(name: &str, node: &str, volumes: Value) -> Value {
         "imagePullSecrets": [{"name": format!("pull-{node}")}]}})
 }
 
-/// Two nodes with a pod each, and what these refer to.
+/// Two nodes with one pod each, and the objects that the pods refer to.
 async fn cluster() -> ApiServer {
     let server = alone().await;
     for name in ["n1", "n2"] {
@@ -161,7 +161,8 @@ fn mirror(change: impl FnOnce(&mut Value), uid: &Value) -> Value {
     pod
 }
 
-/// A kubelet makes its Node here. An agent that came with a join token does it over link, and not again once its Node was deleted.
+/// A kubelet creates its Node through the API. Rutter's agent registers over link, and must not recreate a deleted
+/// Node.
 #[tokio::test]
 async fn an_agent_makes_no_node_over_https() {
     let server = alone().await;
@@ -369,7 +370,7 @@ async fn a_node_makes_only_mirrors_of_what_it_runs() {
     }
     let made = by(&server, &one, "POST", PODS, &mirror(|_| {}, &uid)).await;
     assert_eq!(made.code, 201, "{}", made.body);
-    // What the admission of the cluster gave it, an account, is nothing that it may ask for.
+    // The node gets no token for a service account that admission added to its mirror pod.
     let stolen =
         by(&server, &one, "POST", "/api/v1/namespaces/default/serviceaccounts/default/token", &json!({})).await;
     assert_eq!(stolen.code, 403, "{}", stolen.body);

@@ -1,5 +1,5 @@
-//! Every parameter that changes what a request means is honoured or refused. One table of requests that differ by a parameter, and
-//! what must come of it; and a list of all parameters that we tell clients of, each with its row or the reason why it has none.
+//! Every query parameter that changes a request's meaning must be honoured or rejected. Each parameter in the OpenAPI
+//! document needs a row in the tables here, or a reason why it has none.
 
 use crate::serve::{Reply, alone, ask, with_pod};
 use apiserver::server::ApiServer;
@@ -29,7 +29,7 @@ async fn world() -> ApiServer {
     api
 }
 
-/// Everything there is, without what a request may not change.
+/// The revision and all ConfigMaps, for detecting changes.
 async fn state(api: &ApiServer) -> Value {
     let maps = ask(api, "GET", MAPS, &[], "").await.json();
     json!([maps["metadata"]["resourceVersion"], maps["items"]])
@@ -41,9 +41,9 @@ struct Row {
     header: &'static str,
     body: &'static str,
     code: u16,
-    /// What the answer says.
+    /// Text that the response must contain.
     says: &'static str,
-    /// Nothing may be changed by it.
+    /// The request must not change any object.
     harmless: bool,
 }
 
@@ -63,7 +63,7 @@ fn dry(mut row: Row) -> Row {
     row
 }
 
-/// What a write's parameters say.
+/// Parameters of create, update and patch.
 fn writes() -> Vec<Row> {
     let (map, one, scale) = (r#"{"metadata":{"name":"n"}}"#, format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
     let unknown = r#"{"metadata":{"name":"n"},"dta":{}}"#;
@@ -211,7 +211,7 @@ fn writes() -> Vec<Row> {
     ]
 }
 
-/// What a delete's options say, in the query or in a body.
+/// Delete options, in the query or the body.
 fn deletes() -> Vec<Row> {
     let one = format!("{MAPS}/a");
     let query = |query: &str, code, says| row("DELETE", &format!("{MAPS}/a?{query}"), "", "", code, says);
@@ -251,7 +251,7 @@ fn deletes() -> Vec<Row> {
     ]
 }
 
-/// What a read's parameters say.
+/// Parameters of get, list and watch.
 fn reads() -> Vec<Row> {
     let list = |query: &str, code, says| row("GET", &format!("{MAPS}?{query}"), "", "", code, says);
     vec![
@@ -360,7 +360,7 @@ async fn a_collection_is_deleted_as_far_as_its_page() {
     assert_eq!(names(&ask(&api, "GET", MAPS, &[], "").await), ["c", "d"]);
 }
 
-/// Of a pod that runs: log, exec, eviction, binding.
+/// Subresources of a running pod: log, exec, eviction, binding.
 #[tokio::test]
 async fn parameters_of_pods_are_honoured_or_refused() {
     let (api, asked) = with_pod().await;
@@ -404,10 +404,10 @@ async fn parameters_of_pods_are_honoured_or_refused() {
 const WITHOUT_A_ROW: [(&str, &str); 4] = [
     (
         "ignoreStoreReadErrorWithClusterBreakingPotential",
-        "an object that alone cannot be read does not exist: a member whose log is damaged serves nothing",
+        "a single object is never unreadable: a member with a corrupt log stops serving",
     ),
     ("allowWatchBookmarks", "tests/properties.rs follows a watch with them"),
-    ("path", "tests/proxy.rs hands paths on"),
+    ("path", "tests/proxy.rs tests proxied paths"),
     ("insecureSkipTLSVerifyBackend", "a node's session has no certificate of a kubelet to verify"),
 ];
 

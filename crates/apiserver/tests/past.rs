@@ -1,4 +1,4 @@
-//! Reading the past: who may, what of it is shown, and that clients made for the present work there.
+//! Reading history: authorization, redaction, and compatibility with ordinary clients.
 
 use crate::serve;
 use crate::serve::clock::with_clock;
@@ -24,14 +24,14 @@ async fn made(api: &ApiServer, path: &str, body: Value) -> Value {
     made.json()
 }
 
-/// Binds a user of that name to the ClusterRole of that name in a namespace.
+/// Binds the ClusterRole `role` in `namespace` to a user of the same name.
 async fn bind(api: &ApiServer, namespace: &str, role: &str) {
     let body = json!({"metadata": {"name": role}, "subjects": [{"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": role}],
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role}});
     made(api, &format!("{RBAC}/namespaces/{namespace}/rolebindings"), body).await;
 }
 
-/// A server with a namespace `a` that the users `view`, `edit` and `admin` have the roles of that name in.
+/// A server where the users `view`, `edit` and `admin` have the roles of those names in namespace `a`.
 async fn with_roles() -> ApiServer {
     let api = alone().await;
     made(&api, "/api/v1/namespaces", json!({"metadata": {"name": "a"}})).await;
@@ -89,7 +89,8 @@ async fn the_past_needs_a_permission_of_its_own() {
     assert_eq!((revision(&exact), exact["items"].as_array().map(Vec::len)), (then, Some(0)), "and so is the last hour");
 }
 
-/// A refusal costs nothing: neither is the past rebuilt, which would tell that it has not come, nor is the body read.
+/// A denied request neither rebuilds a past view (which would reveal that the revision is in the future) nor reads the
+/// body.
 #[tokio::test]
 async fn a_request_is_authorized_before_anything_is_done_for_it() {
     let api = with_roles().await;
@@ -116,11 +117,11 @@ fn what_is_older_than_an_hour_is_for_those_who_may_read_the_past() {
         let api = with_roles().await;
         let old = now(&api).await;
         made(&api, MAPS, json!({"metadata": {"name": "l"}})).await;
-        // It stays the newest for two hours, so that it is young however old it is.
+        // This revision stays current for two hours, so it still counts as recent afterwards.
         let young = now(&api).await;
         later.pass(HOUR * 2);
         made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
-        // A token of a list tells the revision; who makes one up gets no further.
+        // A continue token contains a revision. Forging one must not bypass the check.
         let token = |then: u64| {
             use base64::Engine as _;
             let text = json!({"v": "meta.k8s.io/v1", "rv": then, "start": "a\u{0}b\u{0}", "t": u64::MAX}).to_string();
@@ -174,7 +175,7 @@ fn values_of_old_secrets_are_not_shown() {
         assert!(list.contains("c2FtZQ=="), "a version that is still the present one is shown: {list}");
         let watch = get(&api, "root", &format!("{SECRETS}?watch=1&timeoutSeconds=1&resourceVersion={then}")).await;
         assert!(watch.body.contains(r#""type":"ERROR""#) && watch.body.contains("410"), "{}", watch.body);
-        // Who applies what they were shown would empty the Secret.
+        // Writing the redacted Secret back would erase its values.
         let mut back = found;
         back["metadata"]["resourceVersion"].take();
         let refused = by(&api, "root", "PUT", &format!("{SECRETS}/s"), &back).await;
@@ -201,7 +202,7 @@ async fn a_namespace_that_was_created_again_does_not_show_its_predecessor() {
     let last = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}, "spec": {"finalizers": []}});
     let ended = ask(&api, "PUT", "/api/v1/namespaces/a/finalize", &[], last.to_string()).await;
     assert_eq!(ended.code, 200, "{}", ended.body);
-    // Creation times count in milliseconds.
+    // Creation times have millisecond resolution.
     rt::sleep(Duration::from_millis(5)).await;
     made(&api, "/api/v1/namespaces", json!({"metadata": {"name": "a"}})).await;
     bind(&api, "a", "edit").await;
@@ -265,7 +266,7 @@ async fn a_watch_of_the_past_gives_its_state_and_then_nothing() {
     assert_eq!(future.code, 504, "{}", future.body);
 }
 
-/// What k9s, Headlamp and `kubectl auth` ask first is answered as it is for the past: there is only reading.
+/// k9s, Headlamp and `kubectl auth` start with access reviews. Under `/asof/` these must allow only reads.
 #[tokio::test]
 async fn access_reviews_are_answered_for_the_past() {
     let api = with_roles().await;
@@ -296,7 +297,7 @@ async fn access_reviews_are_answered_for_the_past() {
     assert_eq!(refused.code, 405);
 }
 
-/// The kinds of then are served in every form, to whoever may read the past of at least one namespace.
+/// Past kinds are served in every format to users who may read the history of at least one namespace.
 #[tokio::test]
 async fn forms_and_kinds_are_those_of_the_past() {
     let api = with_roles().await;
@@ -322,7 +323,7 @@ async fn forms_and_kinds_are_those_of_the_past() {
     assert!(code == 200 && body.starts_with(b"k8s\0"), "{code}");
 }
 
-/// `rutter asof` asks which revision a moment is.
+/// `rutter asof` uses this to resolve a moment to a revision.
 #[tokio::test]
 async fn a_moment_is_told_as_a_revision() {
     let api = with_roles().await;

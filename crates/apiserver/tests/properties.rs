@@ -1,5 +1,5 @@
-//! What holds of any history: a watch from a revision and the list at it give the list now; pages joined are the whole list; the
-//! past is read as it was. Objects come and go with random labels, and are asked for by selectors that they enter and leave.
+//! Property tests over random histories and selectors: a list plus a watch from its revision equals the current list;
+//! the pages of a list add up to the whole list; past revisions read as they were.
 
 use crate::serve::{alone, ask};
 use apiserver::http::request::{Content, Request};
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 const MERGE: [&str; 1] = ["Content-Type: application/merge-patch+json"];
 const NAMESPACES: [&str; 2] = ["default", "kube-public"];
-/// What is asked for; what stands in the path goes first.
+/// The list URLs under test.
 const SELECTIONS: [&str; 12] = [
     "/api/v1/pods?",
     "/api/v1/namespaces/default/pods?",
@@ -37,7 +37,7 @@ enum Deed {
     DeleteSelected(&'static str),
 }
 
-/// A deed, and to which pod.
+/// Random actions, each with the namespace and name of its pod.
 fn deeds() -> impl Strategy<Value = Vec<(usize, usize, Deed)>> {
     let value = prop_oneof![Just(Value::Null), Just(json!("1")), Just(json!("2")), Just(json!(""))];
     let labels = (value.clone(), value).prop_map(|(a, b)| json!({"a": a, "b": b}));
@@ -74,7 +74,7 @@ async fn act(api: &ApiServer, (namespace, name, deed): &(usize, usize, Deed)) {
     assert!(matches!(reply.code, 200 | 201 | 404 | 409), "{deed:?}: {} {}", reply.code, reply.body);
 }
 
-/// The objects of a list by their places, and its revision.
+/// A list's revision, and its objects by namespace and name.
 type List = (u64, BTreeMap<String, Value>);
 
 fn place(object: &Value) -> String {
@@ -96,7 +96,7 @@ async fn list(api: &ApiServer, path: &str) -> List {
     (revision(&list), objects)
 }
 
-/// What a watch has to tell by now.
+/// The events that a watch has available now.
 async fn told(api: &ApiServer, path: &str) -> Vec<Value> {
     let request = Request {
         method: hyper::Method::GET,
@@ -114,7 +114,7 @@ async fn told(api: &ApiServer, path: &str) -> Vec<Value> {
     serde_json::Deserializer::from_slice(&text).into_iter().map(|frame| frame.expect("a frame")).collect()
 }
 
-/// What a client keeps that begins with `list` and is told `frames`: each must fit what it has.
+/// Applies watch events to a list as an informer would, and checks that each event is consistent with the state so far.
 fn followed(path: &str, (mut at, mut objects): List, frames: Vec<Value>) -> BTreeMap<String, Value> {
     for frame in frames {
         let object = &frame["object"];
@@ -124,7 +124,7 @@ fn followed(path: &str, (mut at, mut objects): List, frames: Vec<Value>) -> BTre
             "DELETED" => objects.remove(&place(object)).is_some(),
             other => panic!("{path}: {other}: {frame}"),
         };
-        // The deletes of one collection are one command, whose objects have a revision each.
+        // A deletecollection is one command, but each object gets its own revision.
         assert!(had && revision(object) > at, "{path}: after {at} it does not fit: {frame}");
         at = revision(object);
     }
@@ -145,7 +145,7 @@ async fn pages_join(api: &ApiServer, path: &str, limit: usize, whole: &List) {
         if let Some(left) = page["metadata"]["remainingItemCount"].as_u64() {
             assert_eq!(count as u64 + left, whole.1.len() as u64, "{path}: what remains is counted");
         }
-        // The world goes on meanwhile.
+        // Write between the pages.
         act(api, &(0, 3, Deed::Create { labels: json!({"a": "1"}) })).await;
         act(api, &(0, 3, Deed::Delete)).await;
         match page["metadata"]["continue"].as_str() {
@@ -184,7 +184,7 @@ async fn holds(deeds: Vec<(usize, usize, Deed)>, limit: usize) {
     }
 }
 
-/// The first state comes in the order of places, not of revisions.
+/// Initial events are ordered by key, not by revision.
 fn sorted(mut frames: Vec<Value>) -> Vec<Value> {
     frames.sort_by_key(|frame| revision(&frame["object"]));
     frames

@@ -1,4 +1,4 @@
-//! Answers in protobuf: what Go clients ask for first, of every verb, read here by the numbers of the wire.
+//! Protobuf responses for every verb, decoded here by field number.
 
 use crate::serve::{alone, ask, whole, with_pod};
 use api::codec::protobuf::parse;
@@ -9,9 +9,9 @@ use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};
 
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
-/// As generated clients ask.
+/// The `Accept` header of generated Go clients.
 const TYPED: &str = "application/vnd.kubernetes.protobuf,application/json";
-/// As metadata clients ask.
+/// The `Accept` header of metadata clients.
 const METADATA: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,\
     application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
 
@@ -45,7 +45,7 @@ async fn get(server: &ApiServer, path: &str, accept: &str) -> Answer {
     send(server, "GET", path, accept, "", "").await
 }
 
-/// The members of a message: those of bytes.
+/// The length-delimited fields of a message.
 fn parts(mut bytes: &[u8]) -> Vec<(u64, Vec<u8>)> {
     let varint = |bytes: &mut &[u8]| {
         let (mut number, mut shift) = (0_u64, 0);
@@ -97,7 +97,7 @@ fn listed(body: &[u8]) -> (String, Vec<Vec<u8>>) {
     (kind, members.into_iter().filter(|(number, _)| *number == 2).map(|(_, item)| item).collect())
 }
 
-/// Without what protobuf cannot tell from absence.
+/// Removes the values that protobuf cannot distinguish from absent fields.
 fn plain(value: &Value) -> Value {
     match value {
         Value::Object(members) => {
@@ -166,7 +166,7 @@ async fn lists_and_watches_answer_so() {
     assert_eq!(texts(&parts(&items[2])[0].1, 1), ["c"]);
     let page = listed(&get(&server, &format!("{path}?limit=2"), TYPED).await.body);
     assert_eq!(page.1.len(), 2);
-    // A list too long to be written at once.
+    // A list that is large enough to be encoded on a blocking thread.
     let text = json!({"metadata": {"generateName": "n"}, "data": {"k": "x".repeat(100_000)}}).to_string();
     for _ in 0..4 {
         assert_eq!(ask(&server, "POST", path, &[], text.clone()).await.code, 201);
@@ -220,7 +220,7 @@ async fn metadata_of_custom_kinds_too_and_tables_never() {
     let one = METADATA.replace("MetadataList", "Metadata");
     let one = get(&server, &format!("{path}/w"), &one).await;
     assert_eq!((&*one.media, &*opened(&one.body).1), (PROTOBUF, "PartialObjectMetadata"));
-    // Whole, a custom kind has no protobuf.
+    // Only the metadata of a custom kind is available as protobuf.
     assert_eq!(get(&server, path, TYPED).await.media, "application/json");
     let refused = get(&server, path, PROTOBUF).await;
     assert_eq!(
@@ -255,7 +255,6 @@ async fn what_is_not_kept_answers_so() {
     );
 }
 
-/// Every built-in kind that can be listed lists so.
 #[tokio::test]
 async fn every_kind_lists_so() {
     let server = alone().await;

@@ -1,5 +1,4 @@
-//! Requests handed on to pods and answered for nodes, and ports carried over WebSocket channels: a node behind the server that runs small
-//! servers.
+//! The pod, service and node proxies, and port-forward over WebSocket channels, against a fake node.
 
 use crate::serve::{Reply, ask};
 use apiserver::http::request::Duplex;
@@ -17,7 +16,7 @@ use std::sync::Arc;
 use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::tungstenite::Message;
 
-/// Each port of each pod is a web server that tells what it was asked, 8443 over TLS; port 7 repeats bytes.
+/// Each pod port is a web server that echoes its request, with TLS on 8443. Port 7 echoes raw bytes.
 struct Web;
 
 impl Nodes for Web {
@@ -53,7 +52,7 @@ impl Nodes for Web {
     }
 }
 
-/// With a certificate that nobody signed.
+/// Uses a self-signed certificate.
 fn acceptor() -> tokio_rustls::TlsAcceptor {
     let key = rcgen::KeyPair::generate().expect("a key");
     let params = rcgen::CertificateParams::new(vec!["elsewhere".to_owned()]).expect("names");
@@ -232,8 +231,8 @@ async fn what_is_asked_of_a_kubelet_is_answered_or_refused() {
         ("n1/proxy/containerLogs/default/p/c?tailLines=3&container=other", 200, "tail_lines: Some(3)"),
         ("n1/proxy/containerLogs/default/p/none", 400, "container none is not valid for pod p"),
         ("n1/proxy/containerLogs/default/q/c", 404, "pods \\\"q\\\" not found"),
-        ("n1/proxy/stats/summary", 404, "does not tell"),
-        ("n1/proxy/configz", 404, "does not tell"),
+        ("n1/proxy/stats/summary", 404, "does not serve"),
+        ("n1/proxy/configz", 404, "does not serve"),
         ("n1:80/proxy/pods", 503, "error trying to reach service"),
         ("n2/proxy/pods", 404, "nodes \\\"n2\\\" not found"),
     ] {

@@ -1,4 +1,4 @@
-//! Quotas at the door: words, races, what a pod must say, and what a change costs.
+//! Quota admission: messages, concurrent writes, required resources, and the charge of an update.
 
 use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;

@@ -1,4 +1,4 @@
-//! Who may do what by roles and bindings, asked through the API without sockets; and the compiled form against a slow and obvious one.
+//! RBAC through the API, and a comparison of the indexed authorizer with a simple reference implementation.
 
 use crate::serve::{Reply, alone, ask, ask_as};
 use api::authorization::AuthorizationAttributes;
@@ -86,7 +86,7 @@ async fn an_editor_of_one_namespace_edits_there_and_nowhere_else() {
         ("POST", "/api/v1/namespaces/a/events", event, 201),
         ("DELETE", "/apis/apps/v1/namespaces/a/deployments/d", none.clone(), 200),
         ("GET", "/api/v1/namespaces/a/resourcequotas", none.clone(), 200),
-        // What an editor may not, or not elsewhere.
+        // Requests that an editor may not make at all, or not in other namespaces.
         ("POST", "/api/v1/namespaces/a/resourcequotas", json!({"metadata": {"name": "q"}}), 403),
         ("PATCH", "/api/v1/namespaces/a/pods/p/status", json!({}), 403),
         ("POST", "/apis/rbac.authorization.k8s.io/v1/namespaces/a/roles", role("r", json!([])), 403),
@@ -190,7 +190,7 @@ async fn nobody_grants_what_they_do_not_have() {
         let reply = by(&server, &adam, "POST", &bindings, binding(&format!("b{at}"), of, subject("eve"))).await;
         assert!(reply.code == code && message(&reply).contains(want), "{of:?}: {} {}", reply.code, reply.body);
     }
-    // To bind and to escalate can be allowed by name.
+    // `bind` and `escalate` can be granted for specific resource names.
     let rules = json!([{"verbs": ["bind"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"], "resourceNames": ["cluster-admin"]},
         {"verbs": ["escalate"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles"], "resourceNames": ["own"]}]);
     made(&server, &roles, role("binder", rules)).await;
@@ -264,7 +264,7 @@ async fn standing_in_for_others_is_allowed_piece_by_piece() {
         (
             vec!["Impersonate-User: "],
             400,
-            "the request has Impersonate- headers, and none of them names anybody".into(),
+            "the request has Impersonate- headers, but they name no user, group, uid or extra".into(),
         ),
         (
             vec![jane, "Impersonate-Group: system:masters"],
@@ -299,7 +299,7 @@ async fn standing_in_for_others_is_allowed_piece_by_piece() {
     assert_eq!(media, Some("text/plain; charset=utf-8"));
 }
 
-/// Whoever sent it meant somebody: without the header the request would act as the proxy, or as nobody.
+/// Ignoring an unreadable header would run the request as the proxy or as the anonymous user.
 #[tokio::test]
 async fn a_header_that_says_who_asks_must_be_readable() {
     let server = alone().await;
@@ -445,7 +445,7 @@ async fn without_any_roles_the_masters_may_do_everything() {
 }
 
 mod compiled {
-    //! The compiled policy answers as one that reads every object anew, whatever was changed in between.
+    //! After any sequence of changes, the indexed authorizer agrees with one that reads every object for each decision.
     use super::*;
     use api::command::{Change, Command, CommandId, Condition, Write};
     use api::object::key::Key;
@@ -537,7 +537,7 @@ mod compiled {
         value[member].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
-    /// Every binding, every subject, every rule: nothing is remembered.
+    /// The reference implementation: scans every binding, subject and rule.
     fn slowly(view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> bool {
         let bound = |binding: &Value, namespace: &str| {
             binding["subjects"].as_array().into_iter().flatten().any(|subject| {
@@ -633,7 +633,7 @@ mod compiled {
                             let view = member.view();
                             assert_eq!(policies.decide(&view, &user, &attempt).is_ok(), slowly(&view, &user, &attempt), "{user:?} {attempt:?}");
                             if at % 7 == 0 {
-                                // Whoever looks back must not spoil it for the present.
+                                // A decision on an old view must not corrupt the index for the current one.
                                 assert!(policies.decide(&first, &user, &attempt).is_err());
                             }
                         }

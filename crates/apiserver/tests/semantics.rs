@@ -1,4 +1,4 @@
-//! What Kubernetes promises of its verbs, asked of the server without sockets: tables of requests and what must come back.
+//! Kubernetes' API semantics for each verb, as tables of requests and expected responses.
 
 use crate::serve;
 use crate::serve::{Reply, alone, ask};
@@ -174,8 +174,8 @@ async fn refusals_are_those_of_kubernetes() {
             "the server could not find the requested resource",
         ),
         ("GET", "/api/v1/namespaces/default/nodes".into(), String::new(), 404, "NotFound", ""),
-        ("GET", "/asof/yesterday/api/v1/pods".into(), String::new(), 400, "BadRequest", "no moment"),
-        ("GET", "/asof/999999/api/v1/pods".into(), String::new(), 400, "BadRequest", "has not come yet"),
+        ("GET", "/asof/yesterday/api/v1/pods".into(), String::new(), 400, "BadRequest", "invalid moment"),
+        ("GET", "/asof/999999/api/v1/pods".into(), String::new(), 400, "BadRequest", "is in the future"),
         ("POST", "/asof/-1m/api/v1/namespaces".into(), "{}".into(), 405, "MethodNotAllowed", ""),
     ];
     for (method, path, body, code, reason, message) in table {
@@ -245,7 +245,7 @@ async fn watches_begin_where_they_are_told() {
     let first = post(&server, CM, &config_map("a", &json!({"x": "1"}))).await.json();
     let since = first["metadata"]["resourceVersion"].as_str().expect("a revision").to_owned();
     post(&server, CM, &config_map("b", &json!({"x": "2"}))).await;
-    // Its label changes: for who watches x=1 it goes away, for who watches x=2 it comes.
+    // The label changes: a watch on x=1 sees DELETED, and a watch on x=2 sees ADDED.
     ask(&server, "PUT", &format!("{CM}/a"), &[], config_map("a", &json!({"x": "2"})).to_string()).await;
     ask(&server, "DELETE", &format!("{CM}/b"), &[], "").await;
     let watch = |query: &str| format!("{CM}?watch=1&timeoutSeconds=1&{query}");
@@ -416,7 +416,7 @@ async fn addresses_are_claimed_and_freed_with_their_services() {
     let others = post(&server, services, &others).await.json();
     assert_eq!(others["spec"]["ipFamilies"], json!(["IPv4", "IPv6"]), "{others}");
     assert_eq!(others["spec"]["ipFamilyPolicy"], "RequireDualStack");
-    // A PUT that leaves out what was allocated keeps it.
+    // A PUT that omits allocated addresses and ports keeps them.
     let kept =
         ask(&server, "PUT", &format!("{services}/s"), &[], service("s", json!({"type": "NodePort"})).to_string())
             .await

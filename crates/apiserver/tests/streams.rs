@@ -1,5 +1,4 @@
-//! What leaves HTTP behind: exec over SPDY and over each WebSocket protocol, logs and watches as WebSockets. A node behind the server
-//! plays the commands.
+//! Exec over SPDY and each WebSocket protocol, and logs and watches over WebSocket, against a fake node.
 
 use crate::serve;
 use crate::serve::ask;
@@ -24,8 +23,8 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 const POD: &str = "/api/v1/namespaces/default/pods/p";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// A node whose commands are: `both` speaks on both outputs, `cat` repeats its input, `sizes` repeats what it is told of its window,
-/// `fail` ends with 7, `refuse` does not begin.
+/// A fake node with these commands: `both` writes to stdout and stderr, `cat` echoes stdin, `sizes` echoes resize
+/// messages, `fail` exits with 7, `refuse` fails to start.
 struct Stage;
 
 impl Nodes for Stage {
@@ -130,7 +129,7 @@ async fn begin(
     }
 }
 
-/// The client's side of SPDY, as little of it as Go's remotecommand uses; its headers are compressed without the dictionary.
+/// A minimal SPDY client like client-go's `remotecommand`. It compresses headers without the dictionary.
 struct Spdy {
     socket: DuplexStream,
     deflate: Compress,
@@ -165,7 +164,7 @@ impl Spdy {
         self.socket.write_all(&frame).await.expect("written");
     }
 
-    /// All that is told on each stream, until the server closes; each stream that was told of must have been ended.
+    /// Reads each stream until the server closes, and checks that every stream with data was ended.
     async fn told(mut self) -> BTreeMap<String, String> {
         let (mut told, mut ended, mut replies) = (BTreeMap::<String, Vec<u8>>::new(), Vec::new(), 0);
         while let Ok(first) = self.socket.read_u32().await {
@@ -381,7 +380,7 @@ async fn commands_run_over_each_websocket_protocol() {
             assert_eq!(until_closed(socket).await, Vec::from_iter(success));
         }
     }
-    // The newest goes before the client's order, and a token among the protocols is none.
+    // v5 is chosen regardless of the client's order, and a token is not treated as a subprotocol.
     let offered = "base64url.bearer.authorization.k8s.io.YWJj, channel.k8s.io, v5.channel.k8s.io";
     let (answered, _) = websocket(&api, &format!("{POD}/exec?command=both&stdout=1"), offered, &[]).await;
     assert_eq!(answered["sec-websocket-protocol"], "v5.channel.k8s.io");

@@ -1,5 +1,5 @@
-//! What the small subresources change and what they leave, and the two kinds that nobody keeps as they are shown: ComponentStatus,
-//! and autoscaling/v1.
+//! Which fields each subresource may change; and two kinds that are not stored as served: ComponentStatus and
+//! autoscaling/v1.
 
 use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
@@ -121,7 +121,7 @@ async fn a_status_is_a_status() {
     assert_eq!(done["metadata"]["generation"], made["metadata"]["generation"]);
 }
 
-/// A client that adds to the status before any controller has written one finds the place for it.
+/// A JSON patch can add to the status before any controller has written one.
 #[tokio::test]
 async fn a_new_object_has_a_status_to_patch() {
     let server = alone().await;
@@ -237,8 +237,8 @@ async fn the_parts_of_the_control_plane_are_listed() {
     assert_eq!(table["rows"][0]["cells"], json!(["controller-manager", "Healthy", "ok"]));
 }
 
-/// A resource as the facts of Kubernetes 1.35 have it: a line a resource, tabs between group, version, kind, kind of its list, plural,
-/// singular, short names, categories, whether it is namespaced, verbs, subresources with their verbs, what DELETE answers.
+/// Compares with a table of Kubernetes 1.35. Its tab-separated columns: group, version, kind, list kind, plural,
+/// singular, short names, categories, namespaced, verbs, subresources with their verbs, response of DELETE.
 #[test]
 fn every_resource_is_served_as_in_kubernetes() {
     let kinds = api::kinds::builtin();

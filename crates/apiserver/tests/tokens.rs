@@ -1,4 +1,4 @@
-//! Tokens of service accounts from the request to the use: made, believed, bound to what they are bound to, and refused.
+//! Service account and bootstrap tokens: issuing, authentication, binding to objects, and rejection.
 
 use crate::serve;
 use crate::serve::{Reply, alone, ask, ask_as};
@@ -32,7 +32,7 @@ fn text(reply: &Reply) -> String {
     reply.json()["status"]["token"].as_str().expect("a token").to_owned()
 }
 
-/// Who the API says that one is who has the token.
+/// The user as whom the token authenticates.
 async fn who(server: &ApiServer, token: &str) -> Result<Value, u16> {
     let headers = [format!("Authorization: Bearer {token}")];
     let headers: Vec<&str> = headers.iter().map(String::as_str).collect();
@@ -278,7 +278,7 @@ async fn a_bootstrap_token_proves_its_machine() {
     ] {
         assert_eq!(who(&server, bad).await, Err(401), "{bad}");
     }
-    // One that lets machines in is the cluster's to write.
+    // Clients may not write join token Secrets.
     let join = secret("gggggg", json!({"secret-hash": "x", "role": "member"})).to_string();
     let refused = ask(&server, "POST", secrets, &[], join).await;
     assert!(refused.code == 422 && refused.body.contains("`rutter token` makes one"), "{}", refused.body);

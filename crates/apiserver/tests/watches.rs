@@ -1,4 +1,4 @@
-//! Watches beside what they say: frames that many share, the end of a kind, watchers that do not read, and the end of the server.
+//! Watch delivery: shared encoding, changed definitions, slow watchers, and server shutdown.
 
 use crate::serve::{alone, ask};
 use apiserver::http::request::{Content, Pieces, Request};
@@ -15,7 +15,7 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const BOATS: &str = "/apis/rutter.dev/v1/namespaces/default/boats";
 const MERGE: &str = "Content-Type: application/merge-patch+json";
-/// Every form that a watch has.
+/// Every watch format.
 const FORMS: [&str; 5] = [
     "application/json",
     "application/vnd.kubernetes.protobuf;stream=watch",
@@ -41,7 +41,7 @@ async fn open(api: &ApiServer, path: &str, accept: &str) -> Pieces {
     pieces
 }
 
-/// The next piece, which must come soon; `None`: the stream ended.
+/// The next chunk, with a timeout; `None` at the end of the stream.
 async fn next(pieces: &mut Pieces) -> Option<Bytes> {
     rt::timeout(Duration::from_secs(5), pieces.next()).await.expect("it comes or ends")
 }
@@ -72,7 +72,7 @@ async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
     watchers.push((FORMS[1], open(&api, &selected, FORMS[1]).await));
     post(&api, MAPS, &json!({"metadata": {"name": "first", "labels": {"a": "b"}}})).await;
     for (_, pieces) in &mut watchers {
-        // A table's first frame has its columns, and is each watcher's own.
+        // A table's first event includes the columns and is not shared.
         next(pieces).await.expect("a frame");
     }
     post(&api, MAPS, &json!({"metadata": {"name": "second", "labels": {"a": "b"}}})).await;
@@ -85,12 +85,12 @@ async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
         kept.push(frame);
     }
     for (form, places) in at {
-        // The second of a table may end between two of its watchers.
+        // Table events are cached per second, and the second may change between two watchers.
         assert!(places.len() == 1 || places.len() == 2 && form.contains("Table"), "{form}: {} copies", places.len());
     }
 }
 
-/// What two share differs not from what one alone is given.
+/// A shared event has the same bytes as one encoded for a single watcher.
 #[tokio::test]
 async fn what_is_shared_says_the_same() {
     let api = alone().await;
@@ -103,7 +103,7 @@ async fn what_is_shared_says_the_same() {
         for query in ["", "&labelSelector=a%3Db", "&labelSelector=a%3Dc"] {
             let path = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={from}{query}");
             let said = |pieces: Vec<Bytes>| -> Vec<u8> {
-                // A table tells ages, which go on.
+                // Ignore digits in tables, because ages change.
                 pieces.concat().into_iter().filter(|byte| !accept.contains("Table") || !byte.is_ascii_digit()).collect()
             };
             let alone = said(to_the_end(open(&api, &path, accept).await).await);
@@ -165,7 +165,7 @@ async fn a_watch_ends_when_its_definition_says_something_else() {
     let mut first = open(&api, &format!("{BOATS}?watch=1"), FORMS[0]).await;
     let second = open(&api, &format!("{v2}?watch=1"), FORMS[0]).await;
     let one = format!("{DEFINITIONS}/boats.rutter.dev");
-    // A label is no matter of the kind.
+    // A label on the definition does not change the kind.
     assert_eq!(ask(&api, "PATCH", &one, &[MERGE], r#"{"metadata": {"labels": {"a": "b"}}}"#).await.code, 200);
     assert!(first.next().now_or_never().is_none(), "it goes on");
     let less = definition(&[("v1", true), ("v2", false)]).to_string();
@@ -177,14 +177,14 @@ async fn a_watch_ends_when_its_definition_says_something_else() {
     assert!(again.next().now_or_never().is_none(), "the version that is left is watched anew");
 }
 
-/// Who does not read costs a cursor: nobody waits for it, and what it missed is read from the log when it comes back.
+/// A stalled watcher blocks no writer, and later gets the missed events from the log.
 #[tokio::test]
 async fn who_does_not_read_delays_nobody_and_misses_nothing() {
     let api = alone().await;
     for accept in [FORMS[0], FORMS[1]] {
         let path = format!("{MAPS}?watch=1&resourceVersion={}", now(&api, MAPS).await);
         let (mut slow, mut quick) = (open(&api, &path, accept).await, open(&api, &path, accept).await);
-        // More than is kept in memory for those who lag.
+        // More than the in-memory event buffer holds.
         let data = "x".repeat(1_000_000);
         let mut told = Vec::new();
         for number in 0..40 {
@@ -205,12 +205,12 @@ async fn who_does_not_read_delays_nobody_and_misses_nothing() {
     }
 }
 
-/// The first of a frame, where its kind, name and revision stand, and its size.
+/// An event's size and its first bytes, which contain kind, name and revision.
 fn fingerprint(frame: &Bytes) -> (usize, Bytes) {
     (frame.len(), frame.slice(..200))
 }
 
-/// A server that stops ends watches between frames, in every form.
+/// A stopping server ends watches at an event boundary, in every format.
 #[tokio::test]
 async fn watches_end_cleanly_with_the_server() {
     let api = alone().await;

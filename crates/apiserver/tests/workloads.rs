@@ -1,4 +1,4 @@
-//! Pods, deployments and what is asked of them: generations, status, scale, bindings, graceful deletion, eviction, patches.
+//! Pods and Deployments: generation, status, scale, binding, graceful deletion, eviction, patches.
 
 use crate::serve::{Reply, alone, ask};
 use apiserver::server::ApiServer;
@@ -144,7 +144,7 @@ async fn pods_are_given_time_to_end_where_they_run() {
     assert_eq!(shorter["metadata"]["deletionGracePeriodSeconds"], 5);
     let longer = ask(&server, "DELETE", &format!("{one}?gracePeriodSeconds=50"), &[], "").await.json();
     assert_eq!(longer["metadata"]["deletionGracePeriodSeconds"], 5, "grace is never made longer");
-    // A status written meanwhile does not end it: only its node does.
+    // A status update does not remove a terminating pod; its node must delete it.
     let phase = send(&server, "PATCH", &format!("{one}/status"), json!({"status": {"phase": "Running"}})).await;
     assert_eq!(phase.code, 200, "{}", phase.body);
     assert_eq!(ask(&server, "DELETE", &format!("{one}?gracePeriodSeconds=0"), &[], "").await.code, 200);

@@ -1,5 +1,5 @@
-//! An HTTPS client for the API server: what the operator's commands and the benchmarks speak.
-//! A `Connection` asks one request after another: over HTTP/1.1 by itself, or as streams of a shared HTTP/2 connection.
+//! The HTTPS client of the commands and benchmarks. A `Connection` sends one request at a time, over its own HTTP/1.1
+//! connection or over a shared HTTP/2 connection.
 use crate::failure::Failure;
 use crate::kubeconfig::Kubeconfig;
 use bytes::Bytes;
@@ -17,28 +17,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-/// How to reach one API server.
+/// The address and credentials of one API server.
 #[derive(Clone)]
-pub(crate) struct Target {
+pub(crate) struct ApiClient {
     tls: Option<Arc<rustls::ClientConfig>>,
     host: String,
     port: u16,
-    /// The path of the server's URL, which stands before that of each request: `/asof/48123`.
+    /// The path prefix in the server's URL, such as `/asof/48123`.
     base: String,
     token: Option<String>,
-    shared: Option<Arc<Shared>>,
+    shared: Option<Arc<ConnectionPool>>,
 }
 
-/// HTTP/2 connections that `connect` hands out in turn.
-struct Shared {
+/// HTTP/2 connections that `connect` assigns round-robin.
+struct ConnectionPool {
     connections: Vec<http2::SendRequest<Full<Bytes>>>,
     next: AtomicUsize,
 }
 
-/// One connection.
 pub(crate) struct Connection {
     send: Sender,
-    target: Target,
+    target: ApiClient,
 }
 
 enum Sender {
@@ -51,18 +50,18 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-const NEXT: &str = "start the cluster with `rutter up`, or name another with --dir or --kubeconfig; without these, $KUBECONFIG decides";
+const NEXT: &str = "start the cluster with `rutter up`, or select another with --dir, --kubeconfig or $KUBECONFIG";
 
-impl Target {
+impl ApiClient {
     pub(crate) fn new(config: &Kubeconfig) -> Result<Self, Failure> {
         let (scheme, rest) = config.server.split_once("://").unwrap_or(("https", &config.server));
         let (authority, base) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
         let default = if scheme == "http" { 80 } else { 443 };
         let (host, port) = match authority.rsplit_once(':') {
             Some((host, port)) => {
-                let port = port
-                    .parse()
-                    .map_err(|_| Failure::new(format!("{}: no such port", config.server), "mend the kubeconfig"))?;
+                let port = port.parse().map_err(|_| {
+                    Failure::new(format!("{}: invalid port", config.server), "fix the server URL in the kubeconfig")
+                })?;
                 (host.trim_matches(['[', ']']).to_owned(), port)
             }
             None => (authority.to_owned(), default),
@@ -86,21 +85,21 @@ impl Target {
         let mut connections = Vec::new();
         for _ in 0..count.max(1) {
             let opened = http2::handshake(TokioExecutor::new(), self.dial().await?).await;
-            let (send, connection) = opened.map_err(|why| self.unreachable(&why))?;
+            let (send, connection) = opened.map_err(|error| self.unreachable(&error))?;
             rt::spawn("http connection", connection);
             connections.push(send);
         }
-        Ok(Self { shared: Some(Arc::new(Shared { connections, next: AtomicUsize::new(0) })), ..self })
+        Ok(Self { shared: Some(Arc::new(ConnectionPool { connections, next: AtomicUsize::new(0) })), ..self })
     }
 
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
         let send = if let Some(shared) = &self.shared {
-            let turn = shared.next.fetch_add(1, Ordering::Relaxed) % shared.connections.len();
-            Sender::Http2(shared.connections[turn].clone())
+            let index = shared.next.fetch_add(1, Ordering::Relaxed) % shared.connections.len();
+            Sender::Http2(shared.connections[index].clone())
         } else {
             let (send, connection) =
-                http1::handshake(self.dial().await?).await.map_err(|why| self.unreachable(&why))?;
-            // The request that waits on the connection is told of its end.
+                http1::handshake(self.dial().await?).await.map_err(|error| self.unreachable(&error))?;
+            // The pending request reports any connection error.
             rt::spawn("http connection", connection);
             Sender::Http1(send)
         };
@@ -108,12 +107,13 @@ impl Target {
     }
 
     async fn dial(&self) -> Result<TokioIo<Box<dyn Stream>>, Failure> {
-        let tcp = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|why| self.unreachable(&why))?;
-        tcp.set_nodelay(true).map_err(|why| self.unreachable(&why))?;
+        let tcp =
+            TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|error| self.unreachable(&error))?;
+        tcp.set_nodelay(true).map_err(|error| self.unreachable(&error))?;
         let Some(tls) = &self.tls else { return Ok(TokioIo::new(Box::new(tcp))) };
-        let name = ServerName::try_from(self.host.clone()).map_err(|why| self.unreachable(&why))?;
+        let name = ServerName::try_from(self.host.clone()).map_err(|error| self.unreachable(&error))?;
         let stream = tokio_rustls::TlsConnector::from(tls.clone()).connect(name, tcp).await;
-        Ok(TokioIo::new(Box::new(stream.map_err(|why| self.unreachable(&why))?)))
+        Ok(TokioIo::new(Box::new(stream.map_err(|error| self.unreachable(&error))?)))
     }
 
     /// `host:port`, with an IPv6 address in brackets.
@@ -122,38 +122,42 @@ impl Target {
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
-    fn unreachable(&self, why: &dyn std::fmt::Display) -> Failure {
-        Failure::new(format!("{} cannot be reached: {why}", self.authority()), NEXT)
+    fn unreachable(&self, error: &dyn std::fmt::Display) -> Failure {
+        Failure::new(format!("{} cannot be reached: {error}", self.authority()), NEXT)
     }
 }
 
 fn tls(config: &Kubeconfig) -> Result<rustls::ClientConfig, Failure> {
-    let bad = |why: &dyn std::fmt::Display| {
-        Failure::new(format!("the kubeconfig's certificates: {why}"), "write it anew with `rutter up`")
+    let bad = |error: &dyn std::fmt::Display| {
+        Failure::new(
+            format!("invalid certificate or key in the kubeconfig: {error}"),
+            "run `rutter up` to write a new kubeconfig",
+        )
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|why| bad(&why))?;
+        .map_err(|error| bad(&error))?;
     let builder = if config.insecure {
         builder.dangerous().with_custom_certificate_verifier(NoServerVerification::verifier())
     } else {
         let mut roots = rustls::RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(config.authority.as_deref().unwrap_or_default()) {
-            roots.add(certificate.map_err(|why| bad(&why))?).map_err(|why| bad(&why))?;
+            roots.add(certificate.map_err(|error| bad(&error))?).map_err(|error| bad(&error))?;
         }
         builder.with_root_certificates(roots)
     };
     let (Some(certificate), Some(key)) = (&config.certificate, &config.key) else {
         return Ok(builder.with_no_client_auth());
     };
-    let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>().map_err(|why| bad(&why))?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|why| bad(&why))?;
-    builder.with_client_auth_cert(chain, key).map_err(|why| bad(&why))
+    let chain =
+        CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>().map_err(|error| bad(&error))?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| bad(&error))?;
+    builder.with_client_auth_cert(chain, key).map_err(|error| bad(&error))
 }
 
 impl Connection {
-    /// Sends a request and gives the response as it comes: for watches.
+    /// Sends a request and returns the streaming response, for watches.
     pub(crate) async fn open(
         &mut self,
         method: Method,
@@ -188,14 +192,14 @@ impl Connection {
         }
         let request = request
             .body(Full::new(body.unwrap_or_default()))
-            .map_err(|why| Failure::new(why, "mend the server's address in the kubeconfig"))?;
-        let cut = |why: hyper::Error| Failure::new(format!("the connection to {authority} broke: {why}"), NEXT);
+            .map_err(|error| Failure::new(error, "fix the server URL in the kubeconfig"))?;
+        let failed = |error: hyper::Error| Failure::new(format!("the connection to {authority} failed: {error}"), NEXT);
         match &mut self.send {
             Sender::Http1(send) => {
-                send.ready().await.map_err(cut)?;
-                send.send_request(request).await.map_err(cut)
+                send.ready().await.map_err(failed)?;
+                send.send_request(request).await.map_err(failed)
             }
-            Sender::Http2(send) => send.send_request(request).await.map_err(cut),
+            Sender::Http2(send) => send.send_request(request).await.map_err(failed),
         }
     }
 
@@ -209,7 +213,7 @@ impl Connection {
         self.call_with(method, path, body, "application/json").await
     }
 
-    /// As `call`, with a body that is no plain JSON: a patch of some kind.
+    /// As `call`, with another content type, for patches.
     pub(crate) async fn call_with(
         &mut self,
         method: Method,
@@ -223,7 +227,7 @@ impl Connection {
             .into_body()
             .collect()
             .await
-            .map_err(|why| Failure::new(format!("the response broke off: {why}"), NEXT))?;
+            .map_err(|error| Failure::new(format!("cannot read the response: {error}"), NEXT))?;
         Ok((status, whole.to_bytes()))
     }
 
@@ -238,9 +242,9 @@ impl Connection {
             value.get("message").and_then(Value::as_str).map_or_else(|| format!("HTTP status {status}"), str::to_owned);
         let next = match status {
             401 | 403 => "use the kubeconfig that `rutter up` wrote",
-            404 => "see `rutter status` for what there is",
+            404 => "`rutter status` lists the members and nodes",
             429 | 500.. => "try again in a moment, or see `rutter status`",
-            _ => "mend what was asked for, see `rutter help`",
+            _ => "check the arguments; see `rutter help`",
         };
         Err(Failure::new(message, next))
     }

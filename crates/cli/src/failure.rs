@@ -1,15 +1,15 @@
-//! What went wrong and how to mend it, in one line, or as JSON. Every command ends with one of these or with success.
+//! The error type of all commands: what went wrong and what to do about it, as one line or as JSON.
 use serde_json::json;
 use std::fmt;
 
 /// The exit code of a command that failed.
-const FAILED: u8 = 1;
-/// The exit code of a command line that cannot be read.
-pub(crate) const MISREAD: u8 = 2;
-/// The exit code of a member that the cluster has removed: starting it again is of no use.
-pub(crate) const REMOVED: u8 = 3;
-/// The exit code of a member whose directory has lost what was durable, or is wrong: a new one is to take its place.
-pub(crate) const LOST: u8 = 4;
+const EXIT_FAILURE: u8 = 1;
+/// The exit code for an invalid command line.
+pub(crate) const EXIT_USAGE: u8 = 2;
+/// The exit code of a member that was removed from the cluster. It must not be restarted.
+pub(crate) const EXIT_REMOVED: u8 = 3;
+/// The exit code of a member whose data is lost or corrupt. It must be replaced.
+pub(crate) const EXIT_DATA_LOST: u8 = 4;
 
 /// How results and failures are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -19,30 +19,33 @@ pub(crate) enum Output {
     Json,
 }
 
-/// A command failed. `next` says, and always says, what to do about it.
+/// A failed command. `next` always tells the user what to do.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) what: String,
     pub(crate) next: String,
-    /// What the process ends with.
+    /// The exit code.
     pub(crate) code: u8,
 }
 
 impl Failure {
     pub(crate) fn new(what: impl fmt::Display, next: impl fmt::Display) -> Self {
-        Self { what: one_line(&what.to_string()), next: one_line(&next.to_string()), code: FAILED }
+        Self { what: one_line(&what.to_string()), next: one_line(&next.to_string()), code: EXIT_FAILURE }
     }
 
     pub(crate) fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
     }
 
-    /// Of a command line that cannot be read: what is wrong with it, without the summary of all flags.
-    pub(crate) fn of_flags(error: &clap::Error, verb: Option<&str>) -> Self {
+    /// Reduces a clap error to its message, without the usage text.
+    pub(crate) fn from_clap(error: &clap::Error, command: Option<&str>) -> Self {
         let text = error.to_string();
         let what = text.split("Usage:").next().unwrap_or_default().replace("error: ", "");
         let what = what.split("For more information").next().unwrap_or_default();
-        Self::new(what, verb.map_or_else(|| "see `rutter help`".to_owned(), |verb| format!("see `rutter help {verb}`")))
+        Self::new(
+            what,
+            command.map_or_else(|| "see `rutter help`".to_owned(), |command| format!("see `rutter help {command}`")),
+        )
     }
 
     /// Prints it to standard error: one line of text, or one JSON object.

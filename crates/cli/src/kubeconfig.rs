@@ -4,7 +4,7 @@ use base64::Engine as _;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// Where a server is and who we are to it.
+/// The server and credentials of a context.
 #[derive(Clone, Debug)]
 pub(crate) struct Kubeconfig {
     /// `https://host:port`, without a trailing slash.
@@ -21,47 +21,48 @@ pub(crate) struct Kubeconfig {
 }
 
 /// The first file of `$KUBECONFIG`.
-pub(crate) fn of_environment() -> Option<PathBuf> {
+pub(crate) fn path_from_environment() -> Option<PathBuf> {
     std::env::split_paths(&std::env::var_os("KUBECONFIG")?).find(|path| !path.as_os_str().is_empty())
 }
 
 /// `~/.kube/config`.
-pub(crate) fn of_home() -> Option<PathBuf> {
+pub(crate) fn path_in_home() -> Option<PathBuf> {
     std::env::home_dir().map(|home| home.join(".kube/config"))
 }
 
-/// Whether the current context of the file names a cluster as Rutter names them.
-pub(crate) fn names_rutter(path: &Path) -> bool {
+/// Whether the current context's cluster has a name that Rutter generated.
+pub(crate) fn is_rutter_context(path: &Path) -> bool {
     current(path)
         .is_ok_and(|current| current.context["cluster"].as_str().is_some_and(|name| name.starts_with("rutter-")))
 }
 
-/// The current context of a file, with what it names.
-struct Current {
+/// The current context of a file, with its cluster and user.
+struct CurrentContext {
     name: Value,
     context: Value,
     cluster: Value,
     user: Value,
-    /// What relative paths start from.
+    /// The base of relative paths.
     folder: PathBuf,
 }
 
-fn bad(path: &Path, why: &str) -> Failure {
+fn bad(path: &Path, error: &str) -> Failure {
     Failure::new(
-        format!("{}: {why}", path.display()),
-        "give a kubeconfig with a current context, as `rutter up` writes it",
+        format!("{}: {error}", path.display()),
+        "use a kubeconfig with a current context, such as the one that `rutter up` writes",
     )
 }
 
-fn current(path: &Path) -> Result<Current, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|why| {
-        let next = match why.kind() {
+fn current(path: &Path) -> Result<CurrentContext, Failure> {
+    let text = std::fs::read_to_string(path).map_err(|error| {
+        let next = match error.kind() {
             std::io::ErrorKind::PermissionDenied => "run the command with sudo, or see `rutter help kubeconfig`",
-            _ => "start a cluster with `rutter up`, or name one with --dir or --kubeconfig",
+            _ => "start a cluster with `rutter up`, or select one with --dir or --kubeconfig",
         };
-        Failure::new(format!("{}: {why}", path.display()), next)
+        Failure::new(format!("{}: {error}", path.display()), next)
     })?;
-    let file: Value = serde_saphyr::from_str(&text).map_err(|why| bad(path, &format!("not a kubeconfig ({why})")))?;
+    let file: Value =
+        serde_saphyr::from_str(&text).map_err(|error| bad(path, &format!("not a kubeconfig ({error})")))?;
     let named = |list: &str, name: &Value, part: &str| -> Option<Value> {
         let entries = file.get(list)?.as_array()?;
         entries.iter().find(|entry| entry.get("name") == Some(name)).and_then(|entry| entry.get(part)).cloned()
@@ -72,12 +73,12 @@ fn current(path: &Path) -> Result<Current, Failure> {
         |list: &str, member: &str| context.get(member).and_then(|name| named(list, name, member)).unwrap_or_default();
     let (cluster, user) = (part("clusters", "cluster"), part("users", "user"));
     let folder = path.parent().unwrap_or(Path::new(".")).to_owned();
-    Ok(Current { name, context, cluster, user, folder })
+    Ok(CurrentContext { name, context, cluster, user, folder })
 }
 
 /// Reads the current context of the file.
 pub(crate) fn read(path: &Path) -> Result<Kubeconfig, Failure> {
-    let Current { context, cluster, user, folder, .. } = current(path)?;
+    let CurrentContext { context, cluster, user, folder, .. } = current(path)?;
     let pem = |from: &Value, member: &str| -> Option<Vec<u8>> {
         if let Some(data) = from.get(format!("{member}-data")).and_then(Value::as_str) {
             return base64::engine::general_purpose::STANDARD.decode(data).ok();
@@ -85,7 +86,7 @@ pub(crate) fn read(path: &Path) -> Result<Kubeconfig, Failure> {
         std::fs::read(folder.join(from.get(member)?.as_str()?)).ok()
     };
     let server = cluster.get("server").and_then(Value::as_str);
-    let server = server.ok_or_else(|| bad(path, "its context names no server"))?;
+    let server = server.ok_or_else(|| bad(path, "its current context has no server"))?;
     Ok(Kubeconfig {
         server: server.trim_end_matches('/').to_owned(),
         namespace: context.get("namespace").and_then(Value::as_str).unwrap_or("default").to_owned(),
@@ -97,24 +98,24 @@ pub(crate) fn read(path: &Path) -> Result<Kubeconfig, Failure> {
     })
 }
 
-/// The URL of the cluster as it is, for one that may itself be of the past.
-pub(crate) fn present(server: &str) -> &str {
+/// The server URL without any `/asof/` suffix.
+pub(crate) fn without_as_of(server: &str) -> &str {
     server.split("/asof/").next().unwrap_or(server).trim_end_matches('/')
 }
 
-/// The current context of the file as a kubeconfig of its own, whose server answers as of `revision`.
+/// Extracts the current context and points its server at `/asof/<revision>`.
 pub(crate) fn as_of(path: &Path, revision: &str) -> Result<Value, Failure> {
     let mut config = extract(path)?;
     let server = &mut config["clusters"][0]["cluster"]["server"];
-    *server = format!("{}/asof/{revision}", present(server.as_str().unwrap_or_default())).into();
+    *server = format!("{}/asof/{revision}", without_as_of(server.as_str().unwrap_or_default())).into();
     Ok(config)
 }
 
 /// The current context of the file as a kubeconfig of its own, with absolute paths: one cluster, one user, one context.
 pub(crate) fn extract(path: &Path) -> Result<Value, Failure> {
-    let Current { name, context, mut cluster, mut user, folder } = current(path)?;
+    let CurrentContext { name, context, mut cluster, mut user, folder } = current(path)?;
     if !cluster["server"].is_string() {
-        return Err(bad(path, "its context names no server"));
+        return Err(bad(path, "its current context has no server"));
     }
     let absolute = |value: Option<&mut Value>| {
         let Some(value) = value else { return };
@@ -128,7 +129,7 @@ pub(crate) fn extract(path: &Path) -> Result<Value, Failure> {
     for member in ["client-certificate", "client-key", "tokenFile"] {
         absolute(user.get_mut(member));
     }
-    // A program without a folder is looked for in PATH.
+    // A command without a slash is looked up in PATH.
     let program = user.pointer_mut("/exec/command");
     absolute(program.filter(|program| program.as_str().is_some_and(|program| program.contains('/'))));
     Ok(json!({"apiVersion": "v1", "kind": "Config", "current-context": name,
@@ -142,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_current_context_is_read_and_bad_files_are_told() {
+    fn the_current_context_is_read_and_invalid_files_are_rejected() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("config");
         let text = "apiVersion: v1\nkind: Config\ncurrent-context: here\ncontexts:\n- name: here\n  context: {cluster: c, user: u}\n\

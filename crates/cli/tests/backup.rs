@@ -1,4 +1,4 @@
-//! Yesterday's production under storms: a real cluster's log, taken from a stopped member, is where simulated clusters begin.
+//! `rutter simulate --from`: simulated clusters start from the log of a real, stopped member and run under faults.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster::{Cluster, eventually, rutter, text};
@@ -12,7 +12,7 @@ fn simulate(dir: &Path, line: &str) -> Output {
     command.output().expect("rutter runs")
 }
 
-/// A Deployment that runs, and one that no node can hold.
+/// One Deployment that runs, and one that fits on no node.
 fn deployments() -> String {
     let of = |name: &str, cpu: &str| {
         let container = json!({"name": "c", "image": "rutter.dev/hello", "resources": {"requests": {"cpu": cpu}}});
@@ -25,7 +25,7 @@ fn deployments() -> String {
 }
 
 #[test]
-fn a_real_clusters_past_goes_on_under_storms() {
+fn a_simulation_continues_the_log_of_a_real_cluster() {
     let mut cluster = Cluster::start(18_520, &["--nodes", "2", "--runtime", "process"]);
     let file = cluster.path("deployments.json");
     std::fs::write(&file, deployments()).expect("writes");
@@ -40,16 +40,16 @@ fn a_real_clusters_past_goes_on_under_storms() {
     cluster.stop();
 
     let output = simulate(&member, "--runs 3 --seed 1 --for 10s --twice --output json");
-    let (told, out) = (text(&output.stderr), text(&output.stdout));
-    assert!(output.status.success(), "{told}\n{out}");
+    let (err, out) = (text(&output.stderr), text(&output.stdout));
+    assert!(output.status.success(), "{err}\n{out}");
     assert!(
-        told.contains("2 nodes; not at rest there, and need not come to rest: 3"),
-        "never, its set and its pod: {told}"
+        err.contains("2 nodes; not at rest there, and need not come to rest: 3"),
+        "never, its set and its pod: {err}"
     );
     let report: Value = serde_json::from_str(&out).expect("JSON");
     assert!(report["seeds"] == 3 && report["faults"].as_u64() > Some(0), "{report}");
 
-    // What was there is there still, and the past before it too.
+    // The backup's objects and history are still present.
     let left = cluster.path("left");
     let output = simulate(&member, &format!("--runs 1 --seed 2 --for 5s --log {}", left.display()));
     assert!(output.status.success(), "{}", text(&output.stderr));
@@ -63,8 +63,8 @@ fn a_real_clusters_past_goes_on_under_storms() {
     };
     assert_eq!(log.lines().filter(made).count(), 1, "the entry that made it, as it was");
     let replay = |dir: &Path| cluster.rutter(&["replay", "--dir", &dir.display().to_string()]);
-    let (real, pretended) = (replay(&member), replay(&left.join("m1")));
-    assert!(pretended["revision"].as_u64() > real["revision"].as_u64(), "it went on: {pretended}");
+    let (real, simulated) = (replay(&member), replay(&left.join("m1")));
+    assert!(simulated["revision"].as_u64() > real["revision"].as_u64(), "it went on: {simulated}");
     let revision = real["revision"].to_string();
     let there = cluster.rutter(&["replay", "--dir", &left.join("m3").display().to_string(), "--to", &revision]);
     assert_eq!(there["hash"], real["hash"], "at the last revision of the backup the state is the backup's");

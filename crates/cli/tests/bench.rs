@@ -1,4 +1,4 @@
-//! Each kind of benchmark, small and short: it runs, and answers with the fields that its readers look for.
+//! Runs each benchmark briefly and checks the fields of its JSON output.
 
 use crate::cluster::{Cluster, rutter, text};
 use serde_json::Value;

@@ -1,12 +1,12 @@
-//! kill -9 again and again, under sixteen writers and a watcher: nothing acknowledged is lost, nothing happens twice, no read is
-//! stale, the watcher sees each revision once and in order, and in the end members and replays agree.
+//! Repeated SIGKILL under sixteen writers and a watcher. No acknowledged write may be lost or applied twice, no read
+//! may be stale, the watcher must see each event once and in order, and members and replays must agree.
 
 use crate::cluster;
-use crate::cluster::{Cluster, eventually, marked, rutter, text};
+use crate::cluster::{Cluster, count_marked_processes, eventually, rutter, text};
 use serde_json::Value;
 use std::process::Command;
 
-fn trial(port: &str, victim: &str, kills: u64) {
+fn run_failover(port: &str, victim: &str, kills: u64) {
     let dir = tempfile::tempdir().expect("a directory");
     let output = Command::new(rutter())
         .args(["bench", "failover", "--writers", "16", "--output", "json", "--api-port", port])
@@ -30,12 +30,12 @@ fn trial(port: &str, victim: &str, kills: u64) {
 
 #[test]
 fn twenty_kills_of_the_leader() {
-    trial("17943", "leader", 20);
+    run_failover("17943", "leader", 20);
 }
 
 #[test]
 fn ten_kills_of_any_member() {
-    trial("17953", "any", 10);
+    run_failover("17953", "any", 10);
 }
 
 /// (container id, restarts) of each pod, by name.
@@ -46,7 +46,7 @@ fn containers(cluster: &Cluster) -> Vec<String> {
     lines
 }
 
-/// Whether agents and members die alone or all at once: what was written is there, and the containers never notice.
+/// Killing agents, members or both loses no write and restarts no container.
 #[test]
 fn pods_outlive_whatever_is_killed_beside_them() {
     let mut cluster = Cluster::start(17963, &[]);
@@ -60,12 +60,12 @@ fn pods_outlive_whatever_is_killed_beside_them() {
         let killed = cluster.kill(verbs);
         assert!(killed >= verbs.len(), "{verbs:?}: {killed} processes");
         if verbs.contains(&"up") {
-            // The children of a killed parent end by themselves, and give their directories back.
-            eventually("the old processes are gone", || (cluster.kill(&["control", "node"]) == 0).then_some(()));
+            // The children exit when their parent dies, which releases their directories.
+            eventually("the old processes have exited", || (cluster.kill(&["control", "node"]) == 0).then_some(()));
             cluster.up();
         }
         cluster.kubectl(&["get", "configmap", &made]);
-        // What comes next is made by an agent that is back.
+        // A new pod shows that the agent has restarted.
         let next = format!("next-{turn}");
         cluster.kubectl(&["run", &next, "--image=rutter.dev/hello"]);
         cluster.kubectl(&["wait", "--for=condition=Ready", &format!("pod/{next}"), "--timeout=90s"]);
@@ -80,16 +80,16 @@ fn a_lost_shim(port: u16, runtime: &str) {
     let mark = format!("MARK={runtime}-{}", std::process::id());
     cluster.kubectl(&["run", "hello", "--image=rutter.dev/hello", "--env", &mark]);
     cluster.kubectl(&["wait", "--for=condition=Ready", "pod/hello", "--timeout=90s"]);
-    assert_eq!(marked(&mark), 1);
+    assert_eq!(count_marked_processes(&mark), 1);
     assert_eq!(cluster.kill(&["pod-shim"]), 1);
     let path = "jsonpath={.status.containerStatuses[0].restartCount} {.status.containerStatuses[0].ready}";
     eventually("it runs again", || (cluster.kubectl(&["get", "pod", "hello", "-o", path]) == "1 true").then_some(()));
-    assert_eq!(marked(&mark), 1, "the container whose shim is gone is gone");
+    assert_eq!(count_marked_processes(&mark), 1, "the killed shim's container has exited");
     cluster.kubectl(&["delete", "pod", "hello"]);
-    eventually("nothing is left", || (marked(&mark) == 0).then_some(()));
+    eventually("nothing is left", || (count_marked_processes(&mark) == 0).then_some(()));
 }
 
-/// A lost shim takes its containers with it: the pod has one container again, and not two.
+/// A killed shim's containers exit too, so the restarted pod does not run two copies.
 #[test]
 fn a_lost_shim_leaves_no_container_behind() {
     if !cluster::is_root() {

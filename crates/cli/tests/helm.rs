@@ -1,5 +1,5 @@
-//! Stock helm, old and new, against a real cluster: install, upgrade, rollback, test, uninstall of a chart with hooks. The new one
-//! writes by server-side apply.
+//! Two versions of stock helm against a real cluster: install, upgrade, rollback, test and uninstall of a chart with
+//! hooks. The newer version uses server-side apply.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster::{Cluster, rutter, text};

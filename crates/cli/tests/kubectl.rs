@@ -1,11 +1,12 @@
-//! Stock kubectl, version by version, against a real cluster: each command of a working day, and what it must say.
+//! Everyday commands of each supported kubectl version against a real cluster, with their expected output.
 
 use crate::cluster;
 use crate::cluster::{Cluster, kubectl_binary, text};
 use std::path::Path;
 
-/// A command line (split at spaces; `@` is replaced by the test's namespace) and what its output must hold; `!` first: it must fail.
-const DAY: &[(&str, &str)] = &[
+/// A command line and text that its output must contain. `@` is the test's namespace; a leading `!` means that the
+/// command must fail.
+const COMMANDS: &[(&str, &str)] = &[
     ("version", "Server Version: v1."),
     ("api-resources", "deployments"),
     ("api-resources --api-group=apps", "replicasets"),
@@ -127,7 +128,7 @@ fn files(dir: &Path) {
     write("boat.yaml", "apiVersion: rutter.dev/v1\nkind: Boat\nmetadata: {name: ann}\nspec: {masts: 2}\n");
 }
 
-fn a_day(cluster: &Cluster, minor: u32) {
+fn run_commands(cluster: &Cluster, minor: u32) {
     let Some(kubectl) = kubectl_binary(minor) else {
         panic!("kubectl 1.{minor} is not there: run scripts/kubectl-versions")
     };
@@ -136,18 +137,18 @@ fn a_day(cluster: &Cluster, minor: u32) {
     files(&dir);
     let namespace = format!("day-{minor}");
     let mut failures = Vec::new();
-    for (line, wanted) in DAY {
+    for (line, expected) in COMMANDS {
         let (fails, line) = line.strip_prefix('!').map_or((false, *line), |rest| (true, rest));
-        let (fails, wanted) = wanted.strip_prefix('!').map_or((fails, *wanted), |rest| (true, rest));
+        let (fails, expected) = expected.strip_prefix('!').map_or((fails, *expected), |rest| (true, rest));
         let line = line.replace('@', &namespace).replace("FILES", &dir.display().to_string());
         let arguments: Vec<&str> = line.split(' ').collect();
         let output = cluster.try_kubectl(&kubectl, &arguments);
-        let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
-        if output.status.success() == fails || !said.contains(wanted) {
+        let printed = format!("{}{}", text(&output.stdout), text(&output.stderr));
+        if output.status.success() == fails || !printed.contains(expected) {
             failures.push(format!(
-                "kubectl {line}\n  {}, wanted {wanted:?}\n  {}",
+                "kubectl {line}\n  {}, wanted {expected:?}\n  {}",
                 output.status,
-                said.trim().replace('\n', "\n  ")
+                printed.trim().replace('\n', "\n  ")
             ));
         }
     }
@@ -155,7 +156,7 @@ fn a_day(cluster: &Cluster, minor: u32) {
         failures.is_empty(),
         "kubectl 1.{minor}: {} of {} commands:\n{}",
         failures.len(),
-        DAY.len(),
+        COMMANDS.len(),
         failures.join("\n")
     );
 }
@@ -163,8 +164,8 @@ fn a_day(cluster: &Cluster, minor: u32) {
 #[test]
 fn a_working_day_of_each_kubectl() {
     let cluster = Cluster::start(18443, &["--members", "1"]);
-    a_day(&cluster, 32);
-    a_day(&cluster, 35);
+    run_commands(&cluster, 32);
+    run_commands(&cluster, 35);
     cluster.kubectl(&["config", "set-context", "--current", "--namespace=default"]);
     edit(&cluster);
 }

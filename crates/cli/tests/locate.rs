@@ -12,26 +12,26 @@ fn shell(cluster: &Cluster, line: &str) -> Result<String, String> {
 }
 
 #[track_caller]
-fn prints(cluster: &Cluster, line: &str, wanted: &str) {
-    let said = shell(cluster, line);
-    assert!(said.as_ref().is_ok_and(|said| said.contains(wanted)), "{line}: {said:?}");
+fn prints(cluster: &Cluster, line: &str, expected: &str) {
+    let printed = shell(cluster, line);
+    assert!(printed.as_ref().is_ok_and(|printed| printed.contains(expected)), "{line}: {printed:?}");
 }
 
 #[track_caller]
-fn fails(cluster: &Cluster, line: &str, wanted: &str) {
-    let said = shell(cluster, line);
-    assert!(said.as_ref().is_err_and(|said| said.contains(wanted)), "{line}: {said:?}");
+fn fails(cluster: &Cluster, line: &str, expected: &str) {
+    let printed = shell(cluster, line);
+    assert!(printed.as_ref().is_err_and(|printed| printed.contains(expected)), "{line}: {printed:?}");
 }
 
 #[test]
 fn commands_find_the_cluster_from_any_directory() {
     let mut cluster = Cluster::start(14443, &["--members", "1", "--runtime", "process"]);
     cluster.kubectl(&["create", "configmap", "found"]);
-    for (verb, wanted) in
+    for (verb, expected) in
         [("status", "leader m1"), ("log", "found"), ("image list", "no images"), ("member list", "m1")]
     {
-        prints(&cluster, &format!("$rutter {verb}"), wanted);
-        prints(&cluster, &format!("cd; $rutter {verb} --dir home"), wanted);
+        prints(&cluster, &format!("$rutter {verb}"), expected);
+        prints(&cluster, &format!("cd; $rutter {verb} --dir home"), expected);
     }
     prints(&cluster, "$rutter log --dir ~/home/members/m1", "found");
     prints(&cluster, ". ~/home/env; rutter status && $kubectl get configmaps", "found");

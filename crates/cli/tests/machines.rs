@@ -1,4 +1,4 @@
-//! README's section on more machines, line by line as it stands there: each machine is an address of loopback with a directory of its own.
+//! Runs the README's section "More machines" line by line. Each machine is a loopback address with its own directory.
 
 use crate::cluster::{eventually, rutter, text};
 use serde_json::Value;
@@ -15,14 +15,14 @@ fn lines() -> Vec<String> {
     block.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-/// What runs on which machine.
+/// The processes of all machines.
 struct Machines {
     dir: tempfile::TempDir,
     running: BTreeMap<String, Child>,
     kubeconfig: PathBuf,
 }
 
-/// The addresses that the section's words stand for.
+/// The addresses for the section's placeholders.
 const ADDRESSES: &[(&str, &str)] =
     &[("FIRST", "127.0.71.1"), ("SECOND", "127.0.71.2"), ("THIRD", "127.0.71.3"), ("ADDR", "127.0.71.4")];
 
@@ -31,7 +31,7 @@ impl Machines {
         self.dir.path().join(name)
     }
 
-    /// The words of a line, with what they stand for on the machine `name`.
+    /// The arguments of a line, with the placeholders replaced for the machine `name`.
     fn words(&self, line: &str, name: &str) -> Vec<String> {
         let home = self.home(name).display().to_string();
         let mut line = line.replace("/var/lib/rutter-member", &home).replace("/var/lib/rutter-node", &home);
@@ -41,7 +41,7 @@ impl Machines {
         line.split_whitespace().skip(1).map(str::to_owned).collect()
     }
 
-    /// Runs a line that asks; what it prints.
+    /// Runs a command to completion and returns its output.
     fn ask(&self, line: &str) -> String {
         let mut command = Command::new(rutter());
         command.args(self.words(line, "m1")).env("KUBECONFIG", &self.kubeconfig).current_dir(self.dir.path());
@@ -50,25 +50,25 @@ impl Machines {
         text(&output.stdout)
     }
 
-    /// Starts a line that stays, and waits until it says that it serves.
+    /// Starts a member or node and waits until it reports that it is serving.
     fn start(&mut self, line: &str, more: &[&str]) {
         let name = line.split("--name ").nth(1).and_then(|rest| rest.split(' ').next()).expect("a name").to_owned();
-        let said = self.dir.path().join(format!("{name}.said"));
-        let file = std::fs::File::create(&said).expect("a file");
+        let printed = self.dir.path().join(format!("{name}.said"));
+        let file = std::fs::File::create(&printed).expect("a file");
         let mut command = Command::new(rutter());
         command.args(self.words(line, &name)).args(more).env_remove("KUBECONFIG").stdin(Stdio::null());
         command.current_dir(self.dir.path());
         let child = command.stdout(file.try_clone().expect("a file")).stderr(file).spawn().expect("it starts");
         self.running.insert(name.clone(), child);
         eventually(&format!("{name} serves"), || {
-            let said = std::fs::read_to_string(&said).unwrap_or_default();
-            assert_eq!(self.ended(&name), None, "{line}: {said}");
-            (said.contains("serves the API") || said.contains("runs pods")).then_some(())
+            let printed = std::fs::read_to_string(&printed).unwrap_or_default();
+            assert_eq!(self.ended(&name), None, "{line}: {printed}");
+            (printed.contains("serves the API") || printed.contains("runs pods")).then_some(())
         });
     }
 
     /// Puts a token where `--token-file token` finds it.
-    fn carry(&self, token: &str) {
+    fn write_token(&self, token: &str) {
         assert!(token.starts_with("rutter."), "{token}");
         std::fs::write(self.dir.path().join("token"), token).expect("writes");
     }
@@ -78,9 +78,9 @@ impl Machines {
         Some(status.code().unwrap_or(-1))
     }
 
-    /// (name, id) of each voting member, once there are so many.
+    /// Waits for `many` voters and returns their names and ids.
     fn voters(&self, many: usize) -> Vec<(String, u64)> {
-        eventually("so many vote", || {
+        eventually("the expected members are voters", || {
             let list: Value = serde_json::from_str(&self.ask("rutter member list --output json")).expect("JSON");
             let members = list["members"].as_array().expect("members").iter();
             let voters = members.filter(|member| member["voter"] == true);
@@ -93,7 +93,7 @@ impl Machines {
         })
     }
 
-    fn lose(&mut self, name: &str) {
+    fn destroy(&mut self, name: &str) {
         let mut child = self.running.remove(name).expect("it runs");
         child.kill().expect("it can be killed");
         child.wait().expect("it ends");
@@ -104,21 +104,21 @@ impl Machines {
 impl Drop for Machines {
     fn drop(&mut self) {
         for (name, child) in &mut self.running {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
             if std::thread::panicking() {
-                let said = self.dir.path().join(format!("{name}.said"));
-                eprintln!("--- {name}\n{}", std::fs::read_to_string(said).unwrap_or_default());
+                let printed = self.dir.path().join(format!("{name}.said"));
+                eprintln!("--- {name}\n{}", std::fs::read_to_string(printed).unwrap_or_default());
             }
         }
     }
 }
 
-/// The command that a text tells to run after another has written the token, with its name in the place of NAME.
-fn told(machines: &Machines, text: &str, name: &str) -> String {
+/// Follows printed join instructions: writes the token file and returns the `rutter control` command for `name`.
+fn join_command(machines: &Machines, text: &str, name: &str) -> String {
     let token = text.split("echo ").nth(1).and_then(|rest| rest.split(" >token)").next()).expect("a token");
-    machines.carry(token);
+    machines.write_token(token);
     let command = text.split("  rutter control").nth(1).expect("a command");
     let lines: Vec<&str> = command.lines().take_while(|line| !line.trim().is_empty()).collect();
     let line = format!("rutter control{}", lines.join(" ").replace('\\', " "));
@@ -141,10 +141,10 @@ fn every_line_of_the_section_does_what_it_says() {
                 assert!(machines.kubeconfig.exists(), "{line}");
             }
             ["umask", "077"] => {}
-            ["rutter", "token", .., ">token"] => machines.carry(&machines.ask(line.trim_end_matches(" >token"))),
+            ["rutter", "token", .., ">token"] => machines.write_token(&machines.ask(line.trim_end_matches(" >token"))),
             ["rutter", "control", ..] => machines.start(line, &[]),
             ["rutter", "node", ..] => {
-                // Without containers, so that nothing of this machine is touched.
+                // Use plain processes, so that the test does not change this machine's network.
                 machines.start(line, &["--runtime", "process"]);
                 eventually("the node is there", || {
                     let status: Value =
@@ -158,9 +158,9 @@ fn every_line_of_the_section_does_what_it_says() {
                 assert!(list.contains("127.0.71.3:6443") && list.contains("127.0.71.3:6543"), "{list}");
             }
             ["rutter", "member", "replace", name] => {
-                machines.lose(name);
-                let said = machines.ask(line);
-                machines.start(&told(&machines, &said, name), &[]);
+                machines.destroy(name);
+                let printed = machines.ask(line);
+                machines.start(&join_command(&machines, &printed, name), &[]);
                 assert_eq!(machines.voters(3), [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 4)]);
             }
             ["rutter", "member", "remove", name] => {
@@ -170,8 +170,8 @@ fn every_line_of_the_section_does_what_it_says() {
                 machines.running.remove(name);
             }
             ["rutter", "member", "add"] => {
-                let said = machines.ask(line);
-                machines.start(&told(&machines, &said, "m4"), &[]);
+                let printed = machines.ask(line);
+                machines.start(&join_command(&machines, &printed, "m4"), &[]);
                 assert_eq!(machines.voters(3), [("m1".into(), 1), ("m2".into(), 2), ("m4".into(), 5)]);
             }
             _ => panic!("a line that the test does not know: {line}"),

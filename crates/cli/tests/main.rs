@@ -1,19 +1,21 @@
-//! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+//! The integration tests of this crate, in one executable to save link time.
+mod asof;
 mod backup;
 mod bench;
-#[allow(dead_code, reason = "the operator's client, of which a part is used")]
+#[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/client.rs"]
 mod client;
 mod cluster;
+mod command_line;
 mod crash;
 mod disk;
-mod door;
-#[allow(dead_code, reason = "what the operator's client says; a part is used")]
+#[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/failure.rs"]
 mod failure;
 mod helm;
 mod hosts;
-#[allow(dead_code, reason = "what the operator's client reads; a part is used")]
+mod invalid_input;
+#[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/kubeconfig.rs"]
 mod kubeconfig;
 mod kubectl;
@@ -21,9 +23,7 @@ mod locate;
 mod machines;
 mod members;
 mod network;
-mod past;
+mod random_kills;
+mod readme_tour;
 mod real_faults;
-mod storm;
-mod story;
-mod strangers;
 mod tokens;

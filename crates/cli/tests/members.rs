@@ -1,25 +1,25 @@
-//! Members lost, replaced and removed in a running cluster: one command, or none where `rutter up` sees it by itself. Never a second
-//! cluster, nothing written is lost, and who was removed says so and stops.
+//! Losing, replacing and removing members of a running cluster, by command or automatically by `rutter up`. No write
+//! may be lost, no second cluster may be founded, and a removed member must stop with a message.
 
 use crate::cluster::{Cluster, agreed, eventually, rutter, text};
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// Runs rutter as a user does, whatever it ends with.
+/// Runs `rutter` without checking its exit code.
 fn run(cluster: &Cluster, line: &str) -> Output {
     let mut command = Command::new(rutter());
     command.args(line.split(' ')).env("KUBECONFIG", cluster.kubeconfig()).current_dir(cluster.dir.path());
     command.output().expect("rutter runs")
 }
 
-/// That it fails with this code and one line that holds `wanted`.
-fn refused(cluster: &Cluster, line: &str, code: i32, wanted: &str) {
+/// Asserts that the command fails with `code` and an error line that contains the expected text.
+fn assert_fails(cluster: &Cluster, line: &str, code: i32, expected: &str) {
     let output = run(cluster, line);
-    let said = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "rutter {line}: {said}");
-    let last = said.trim_end().lines().last().unwrap_or_default();
-    assert!(last.starts_with("rutter: ") && last.contains(wanted) && last.contains("; "), "rutter {line}: {said}");
+    let printed = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(code), "rutter {line}: {printed}");
+    let last = printed.trim_end().lines().last().unwrap_or_default();
+    assert!(last.starts_with("rutter: ") && last.contains(expected) && last.contains("; "), "rutter {line}: {printed}");
 }
 
 /// The members' ids by name, once `many` vote and all have the same state.
@@ -43,14 +43,14 @@ fn named(ids: &[(&str, u64)]) -> Vec<(String, u64)> {
     ids.iter().map(|(name, id)| ((*name).to_owned(), *id)).collect()
 }
 
-fn there(cluster: &Cluster, names: &[&str]) {
+fn assert_exist(cluster: &Cluster, names: &[&str]) {
     let all = cluster.kubectl(&["get", "configmaps", "-o", "name"]);
     for name in names {
         assert!(all.contains(&format!("configmap/{name}")), "{name} is lost: {all}");
     }
 }
 
-/// Overwrites the middle of what the log holds, as a failing disk does.
+/// Overwrites the middle of the largest log segment.
 fn damage(log: &Path) {
     let segments = std::fs::read_dir(log).expect("a log").flatten().map(|entry| entry.path());
     let first = segments.filter(|path| path.is_file()).max_by_key(|path| path.metadata().map_or(0, |meta| meta.len()));
@@ -66,45 +66,45 @@ fn members_are_lost_replaced_and_removed() {
     cluster.kubectl(&["create", "configmap", "one"]);
     assert_eq!(ids(&cluster, 3), named(&[("m1", 1), ("m2", 2), ("m3", 3)]));
     let name = cluster.status()["cluster"].clone();
-    refused(&cluster, "member replace m9", 1, "there is no member");
-    refused(&cluster, "member remove m9", 1, "m1, m2, m3");
-    refused(&cluster, "member replace m2", 1, "--force");
+    assert_fails(&cluster, "member replace m9", 1, "there is no member");
+    assert_fails(&cluster, "member remove m9", 1, "m1, m2, m3");
+    assert_fails(&cluster, "member replace m2", 1, "--force");
 
-    // The founder is killed and its disk is empty: it comes back as a new member of the same cluster, by itself.
+    // The founder loses its disk and is killed. `rutter up` replaces it with a new member of the same cluster.
     let founder = cluster.members().into_iter().find(|(name, ..)| name == "m1").expect("m1").1;
     std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("it was there");
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(founder), nix::sys::signal::Signal::SIGKILL).expect("killed");
-    eventually("m1 is another", || ids(&cluster, 3).contains(&("m1".into(), 4)).then_some(()));
+    eventually("m1 is replaced", || ids(&cluster, 3).contains(&("m1".into(), 4)).then_some(()));
     cluster.kubectl(&["create", "configmap", "two"]);
-    there(&cluster, &["one", "two"]);
+    assert_exist(&cluster, &["one", "two"]);
 
-    // A member that runs, by one command.
+    // Replace a running member by command.
     let done = cluster.rutter(&["member", "replace", "m2", "--force"]);
     assert_eq!((&done["replaced"], &done["was"], &done["id"]), (&"m2".into(), &2.into(), &5.into()), "{done}");
     assert_eq!(ids(&cluster, 3), named(&[("m1", 4), ("m2", 5), ("m3", 3)]));
     assert!(cluster.home().join("members/m2.old/identity.json").exists(), "the old directory is kept for inquiry");
 
-    // One whose log is damaged: so too, by itself, once it cannot start any more.
+    // A member with a corrupt log is replaced automatically when it fails to restart.
     let log = cluster.home().join("members/m3/log");
     damage(&log);
     let pid = cluster.members().into_iter().find(|(name, ..)| name == "m3").expect("m3").1;
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).expect("killed");
-    eventually("m3 is another", || ids(&cluster, 3).contains(&("m3".into(), 6)).then_some(()));
-    there(&cluster, &["one", "two"]);
+    eventually("m3 is replaced", || ids(&cluster, 3).contains(&("m3".into(), 6)).then_some(()));
+    assert_exist(&cluster, &["one", "two"]);
 
-    // One that is removed says so, stops, and is not started again.
+    // A removed member stops with a message and is not restarted.
     cluster.rutter(&["member", "remove", "m3"]);
-    let said = || std::fs::read_to_string(cluster.path("up.out")).unwrap_or_default();
-    eventually("m3 has stopped", || said().contains("m3 was removed from the cluster").then_some(()));
+    let printed = || std::fs::read_to_string(cluster.path("up.out")).unwrap_or_default();
+    eventually("m3 has stopped", || printed().contains("m3 was removed from the cluster").then_some(()));
     let log = std::fs::read_to_string(cluster.home().join("m3.log")).expect("a log");
     assert!(log.lines().last().is_some_and(|line| line.contains("was removed from cluster")), "{log}");
     assert_eq!(ids(&cluster, 2), named(&[("m1", 4), ("m2", 5)]));
     let home = cluster.home().display().to_string();
     let again = format!("control --name m3 --dir {home}/members/m3 --api 127.0.0.1:17976 --link 127.0.0.1:18076");
-    refused(&cluster, &again, 3, "member m3 was removed from cluster");
-    there(&cluster, &["one", "two"]);
+    assert_fails(&cluster, &again, 3, "member m3 was removed from cluster");
+    assert_exist(&cluster, &["one", "two"]);
 
-    // The same command makes three again, whatever was lost meanwhile; but not of nothing.
+    // `rutter up` restores three members after a directory was lost while it was stopped.
     cluster.stop();
     std::fs::remove_dir_all(cluster.home().join("members/m3")).expect("it was there");
     cluster.up();
@@ -115,10 +115,10 @@ fn members_are_lost_replaced_and_removed() {
     std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("it was there");
     cluster.up();
     eventually("three members", || (ids(&cluster, 3).len() == 3).then_some(()));
-    there(&cluster, &["one", "two", "three"]);
+    assert_exist(&cluster, &["one", "two", "three"]);
     assert_eq!(cluster.status()["cluster"], name, "it is the same cluster");
 
-    // A log that is gone, though who the member is still stands beside it: no second cluster, and no vote of one who forgot.
+    // A member that has its identity but lost its log must neither found a cluster nor vote.
     cluster.stop();
     let log = cluster.home().join("members/m2/log");
     for segment in std::fs::read_dir(&log).expect("a log").flatten().filter(|entry| entry.path().is_file()) {
@@ -126,10 +126,10 @@ fn members_are_lost_replaced_and_removed() {
     }
     let home = cluster.home().display().to_string();
     let alone = format!("control --name m2 --dir {home}/members/m2 --api 127.0.0.1:17975 --link 127.0.0.1:18075");
-    refused(&cluster, &alone, 4, "the log of this member is gone");
+    assert_fails(&cluster, &alone, 4, "the log of this member is gone");
     cluster.up();
     eventually("three members", || (ids(&cluster, 3).len() == 3).then_some(()));
-    there(&cluster, &["one", "two", "three"]);
+    assert_exist(&cluster, &["one", "two", "three"]);
     cluster.stop();
     let (mut revisions, members) = (Vec::new(), cluster.home().join("members"));
     for member in ["m1", "m2", "m3"] {
@@ -139,5 +139,5 @@ fn members_are_lost_replaced_and_removed() {
     assert!(revisions.iter().all(|each| *each == revisions[0]), "{revisions:?}");
     std::fs::remove_dir_all(members).expect("it was there");
     let up = format!("up --dir {home} --api-port {} --nodes 0", cluster.port);
-    refused(&cluster, &up, 1, "no member is left");
+    assert_fails(&cluster, &up, 1, "no member is left");
 }

@@ -1,16 +1,16 @@
-//! What the simulator pretends, done for real: three members and three nodes, each a process on a host of its own (a network namespace),
-//! with real disks, packets that the kernel drops, kill -9 and SIGSTOP. Clients write down what they are told as simulated clients do, and
-//! the same invariants judge it, against the logs that the members leave. It asserts nothing of speed, and it leaves nothing behind.
+//! The simulator's faults on real processes: three members and three nodes in separate network namespaces, with real
+//! disks, dropped packets, SIGKILL and SIGSTOP. The simulator's invariants then check the clients' records against the
+//! members' logs.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::client::Target;
+use crate::client::ApiClient;
 use crate::cluster;
 use crate::cluster::eventually;
-use crate::hosts::client::{Client, Record};
-use crate::hosts::ground::Ground;
+use crate::hosts::client::{Client, Recording};
+use crate::hosts::faults::FaultSequence;
 use crate::hosts::processes::{CLIENTS, MEMBERS, NODES, Processes};
-use crate::hosts::storm::Storm;
-use crate::hosts::{truth, work};
+use crate::hosts::topology::Topology;
+use crate::hosts::{evidence, workload};
 use crate::kubeconfig;
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -23,25 +23,25 @@ use std::time::{Duration, Instant};
 
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// Runs something on the clients' host to its end.
-fn block_on<F: Future>(ground: &Ground, make: impl FnOnce() -> F + Send) -> F::Output
+/// Runs a future to completion on the clients' host.
+fn block_on<F: Future>(topology: &Topology, make: impl FnOnce() -> F + Send) -> F::Output
 where
     F::Output: Send,
 {
-    ground.run(CLIENTS, || {
+    topology.run(CLIENTS, || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(make())
     })
 }
 
-/// What status says when all members are well and equal, and nothing but three pods of the Deployment is there, which run.
-fn rests(processes: &Processes<'_>, targets: &Arc<[Target]>, record: &Arc<Record>) -> Option<Value> {
+/// Returns the cluster status if all members are healthy and agree, and exactly three pods exist and are ready.
+fn converged_status(processes: &Processes<'_>, targets: &Arc<[ApiClient]>, record: &Arc<Recording>) -> Option<Value> {
     let status = processes.ask(&["status"])?;
     let well = status["members"].as_array()?.iter().all(|member| member["health"] == "well");
     let sessions = status["nodes"].as_array()?.iter().filter(|node| node["session"].is_object()).count();
     cluster::agreed(&status, MEMBERS.len()).filter(|_| well && sessions == NODES.len())?;
-    let asked = block_on(processes.ground, || async {
-        Client::new(targets, 0, record).ask("GET", work::PODS, Value::Null).await
+    let asked = block_on(processes.topology, || async {
+        Client::new(targets, 0, record).ask("GET", workload::PODS, Value::Null).await
     });
     let (200, pods) = asked? else { return None };
     let pods = pods["items"].as_array()?;
@@ -54,67 +54,68 @@ fn rests(processes: &Processes<'_>, targets: &Arc<[Target]>, record: &Arc<Record
     (pods.len() == 3 && pods.iter().all(runs)).then_some(status)
 }
 
-/// The processes that are containers of this test, whoever started them.
+/// Counts the container processes of this test.
 fn containers() -> usize {
-    let (name, value) = work::mark();
-    cluster::marked(&format!("{name}={value}"))
+    let (name, value) = workload::mark();
+    cluster::count_marked_processes(&format!("{name}={value}"))
 }
 
-/// A last write, rest, and a while in which nothing is written, so that watches are given all there is; what status says then.
-fn calm(processes: &Processes<'_>, targets: &Arc<[Target]>, record: &Arc<Record>) -> Value {
+/// Makes a last write and waits for convergence and a quiet period, so that watches receive every event. Returns the
+/// final status.
+fn await_convergence(processes: &Processes<'_>, targets: &Arc<[ApiClient]>, record: &Arc<Recording>) -> Value {
     let mut last = Client::new(targets, 1, record);
-    eventually("a last write", || block_on(processes.ground, || work::replicas(&mut last, 3)).then_some(()));
-    eventually("all is at rest", || {
-        let before = rests(processes, targets, record)?;
+    eventually("a last write", || block_on(processes.topology, || workload::replicas(&mut last, 3)).then_some(()));
+    eventually("the cluster has converged", || {
+        let before = converged_status(processes, targets, record)?;
         std::thread::sleep(SILENCE);
-        rests(processes, targets, record).filter(|status| status["revision"] == before["revision"])
+        converged_status(processes, targets, record).filter(|status| status["revision"] == before["revision"])
     })
 }
 
 #[test]
-fn real_hosts_keep_what_simulated_ones_promise() {
+fn the_simulators_invariants_hold_on_real_hosts() {
     let started = Instant::now();
     let names: Vec<&str> = MEMBERS.into_iter().chain(NODES).chain([CLIENTS]).collect();
-    let Some(ground) = Ground::open(&names) else { return };
-    let mut processes = Processes::found(&ground);
+    let Some(topology) = Topology::open(&names) else { return };
+    let mut processes = Processes::found(&topology);
     let config = |name: &str| kubeconfig::read(&processes.kubeconfig(name)).expect("a kubeconfig");
-    let targets: Arc<[Target]> = MEMBERS.map(|name| Target::new(&config(name)).expect("a member")).into();
-    let record = Arc::new(Record::default());
-    block_on(&ground, || async { work::prepare(&mut Client::new(&targets, 0, &record)).await });
+    let targets: Arc<[ApiClient]> = MEMBERS.map(|name| ApiClient::new(&config(name)).expect("a member")).into();
+    let record = Arc::new(Recording::default());
+    block_on(&topology, || async { workload::prepare(&mut Client::new(&targets, 0, &record)).await });
     println!("{:?}: a cluster of three members and three nodes", started.elapsed());
     let whole = std::thread::scope(|scope| {
-        let clients = scope.spawn(|| block_on(&ground, || work::all(targets.clone(), record.clone())));
-        let watchers = scope.spawn(|| block_on(&ground, || work::watch(targets.clone(), record.clone())));
-        let stormed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            let mut storm = Storm { processes: &mut processes, record: &record, spans: 0 };
-            storm.rage();
-            println!("{:?}: all faults are over after {} spans", started.elapsed(), storm.spans);
-            record.over.store(true, Ordering::SeqCst);
+        let clients = scope.spawn(|| block_on(&topology, || workload::run_clients(targets.clone(), record.clone())));
+        let watchers = scope.spawn(|| block_on(&topology, || workload::watch(targets.clone(), record.clone())));
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            let mut sequence = FaultSequence { processes: &mut processes, record: &record, phases: 0 };
+            sequence.run();
+            println!("{:?}: all faults are over after {} phases", started.elapsed(), sequence.phases);
+            record.stop_clients.store(true, Ordering::SeqCst);
             clients.join().expect("the clients end");
-            let status = calm(&processes, &targets, &record);
-            println!("{:?}: all is at rest", started.elapsed());
-            assert_eq!(containers(), 3, "three pods have a process each, and nobody else has one");
+            let status = await_convergence(&processes, &targets, &record);
+            println!("{:?}: the cluster has converged", started.elapsed());
+            assert_eq!(containers(), 3, "each of the three pods has exactly one process");
             for name in MEMBERS {
                 processes.stop(name, Signal::SIGTERM);
             }
             status
         }));
-        record.over.store(true, Ordering::SeqCst);
-        record.watched.store(true, Ordering::SeqCst);
+        record.stop_clients.store(true, Ordering::SeqCst);
+        record.stop_watchers.store(true, Ordering::SeqCst);
         watchers.join().expect("the watchers end");
-        let status = stormed.unwrap_or_else(|why| std::panic::resume_unwind(why));
-        truth::evidence(&processes, &record, &status)
+        let status = outcome.unwrap_or_else(|error| std::panic::resume_unwind(error));
+        evidence::collect(&processes, &record, &status)
     });
-    judge(whole, &processes, &record);
+    check_invariants(whole, &processes, &record);
     println!("{:?}: judged", started.elapsed());
     drop(processes);
     assert_eq!(containers(), 0, "nothing is left");
 }
 
-/// The invariants, and that there was something to judge.
-fn judge(mut whole: Evidence, processes: &Processes<'_>, record: &Record) {
+/// Checks the invariants, and that the run produced enough activity for them to be meaningful.
+fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Recording) {
     let violations = external_run::judge(&mut whole);
-    let told =
+    let responses =
         |method: &str, code: u16| whole.spoken.iter().filter(|one| one.method == method && one.code == code).count();
     let unknown = record.unknown.load(Ordering::SeqCst);
     let acknowledged: u64 = record.acknowledged().iter().sum();
@@ -125,11 +126,11 @@ fn judge(mut whole: Evidence, processes: &Processes<'_>, record: &Record) {
         "{} answers, {acknowledged} writes acknowledged, {unknown} requests unknown; GET 200: {}, GET 404: {}, POST 201: {}, \
          PUT 200: {}, PUT 409: {}; watches: {events:?} events over {connections:?} connections; log: {} entries, {} revisions",
         whole.spoken.len(),
-        told("GET", 200),
-        told("GET", 404),
-        told("POST", 201),
-        told("PUT", 200),
-        told("PUT", 409),
+        responses("GET", 200),
+        responses("GET", 404),
+        responses("POST", 201),
+        responses("PUT", 200),
+        responses("PUT", 409),
         reference.last,
         reference.events.len(),
     );
@@ -139,24 +140,24 @@ fn judge(mut whole: Evidence, processes: &Processes<'_>, record: &Record) {
         let fold = reference.at(after.index);
         assert_eq!((fold.revision().0, fold.hash()), (after.revision, after.hash), "{after:?} is the fold of the log");
     }
-    assert!(acknowledged >= 200 && unknown >= 5, "they wrote, and not in peace");
+    assert!(acknowledged >= 200 && unknown >= 5, "the clients wrote, and faults affected them");
     assert!(
-        told("GET", 200) >= 200 && told("GET", 404) >= 10 && told("PUT", 409) >= 1,
-        "they read, and met each other"
+        responses("GET", 200) >= 200 && responses("GET", 404) >= 10 && responses("PUT", 409) >= 1,
+        "the clients read, and had conflicts"
     );
-    assert!(events.len() == 2 && events.iter().all(|events| *events >= 10), "the watches were given something");
-    assert!(connections.iter().all(|connections| *connections >= 2), "and they were broken");
+    assert!(events.len() == 2 && events.iter().all(|events| *events >= 10), "the watches received events");
+    assert!(connections.iter().all(|connections| *connections >= 2), "the watches were interrupted");
     let counter = reference.at(u64::MAX).get(COUNTER.0, COUNTER.1, COUNTER.2).expect("the counter").value();
     let count: usize = counter["data"]["count"].as_str().and_then(|count| count.parse().ok()).expect("a count");
     println!("the counter stands at {count}");
     assert!(count >= 20, "it was counted");
     for name in MEMBERS.into_iter().chain(NODES) {
-        assert!(!processes.said(name).contains("panicked"), "{name}: {}", processes.said(name));
+        assert!(!processes.printed(name).contains("panicked"), "{name}: {}", processes.printed(name));
     }
     fails_where_one_answer_differs(whole);
 }
 
-/// The same evidence with one answer that is not true: a judge that let that pass would be none.
+/// The invariants must reject the same evidence after one response is falsified.
 fn fails_where_one_answer_differs(whole: Evidence) {
     let broken = |what: &str, change: &dyn Fn(&mut Evidence)| {
         let mut false_one = whole.clone();

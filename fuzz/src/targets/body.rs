@@ -1,4 +1,4 @@
-//! Bodies: JSON, YAML and protobuf become an object of their kind, with defaults, validated, stored and printed. Nobody is asked.
+//! Fuzzes JSON, YAML and protobuf bodies: decoding, defaulting, validation, storage and printing.
 use api::codec;
 use api::kind::Kind;
 use api::kinds::registry::KindRegistry;
@@ -13,27 +13,27 @@ use std::sync::{Arc, LazyLock};
 
 static KINDS: LazyLock<KindRegistry> = LazyLock::new(|| KindRegistry::new([]));
 
-/// A JSON body. What is printed of it reads back the same.
+/// A JSON body must survive a round trip.
 pub fn json(bytes: &[u8]) {
     let Ok(parsed) = codec::json::parse(bytes) else { return };
     let printed = serde_json::to_vec(&parsed.value).expect("a value is printed");
     let again = codec::json::parse(&printed).expect("what was printed is read");
-    assert_eq!(again.value, parsed.value, "it reads back otherwise");
+    assert_eq!(again.value, parsed.value, "the round trip changed the value");
     assert!(again.duplicates.is_empty());
     let _ = codec::json::in_document_order(bytes, parsed.complaints());
     take(parsed.value);
 }
 
-/// A YAML body. It is short, as reading YAML is slow.
+/// A YAML body must survive a round trip.
 pub fn yaml(bytes: &[u8]) {
     let Ok(parsed) = codec::yaml::parse(bytes) else { return };
     let printed = codec::yaml::print(&parsed.value).expect("a value is printed");
     let again = codec::yaml::parse(printed.as_bytes()).expect("what was printed is read");
-    assert_eq!(again.value, parsed.value, "it reads back otherwise");
+    assert_eq!(again.value, parsed.value, "the round trip changed the value");
     take(parsed.value);
 }
 
-/// A protobuf body with its envelope; without one, `KIND VERSION` and a line's end go before the bytes of the object.
+/// The input is a protobuf envelope, or a line `KIND VERSION` followed by the raw message.
 pub fn protobuf(bytes: &[u8]) {
     let enveloped = bytes.starts_with(b"k8s\0").then(|| bytes.to_vec()).or_else(|| envelope(bytes));
     if let Some(value) = enveloped.and_then(|bytes| codec::protobuf::parse(&bytes).ok()) {
@@ -53,7 +53,7 @@ fn envelope(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// A field of bytes.
+/// Appends a length-delimited field.
 fn field(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
     out.push(number << 3 | 2);
     let mut length = bytes.len();
@@ -65,24 +65,24 @@ fn field(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// The kind that an object says it is of, a Pod if it says none that is known.
+/// The object's kind, or Pod if it is unknown.
 pub fn kind_of(value: &Value) -> Arc<Kind> {
     let text = |member: &str| value.get(member).and_then(Value::as_str).unwrap_or_default();
     let found = KINDS.by_api_version(text("apiVersion"), text("kind")).or_else(|| KINDS.by_name("pods"));
     found.cloned().expect("pods are known")
 }
 
-/// An object on its way: fields, defaults, validation, the stored form, the columns of a table.
+/// Runs an object through field checks, defaulting, validation and storage.
 fn take(mut value: Value) {
     let kind = kind_of(&value);
     let Ok(complaints) = schema::check_fields(&kind, &mut value) else { return };
     let mut again = value.clone();
     assert_eq!(schema::check_fields(&kind, &mut again), Ok(Vec::new()), "after {complaints:?}");
-    assert_eq!(again, value, "fields are taken out once");
+    assert_eq!(again, value, "pruning is idempotent");
     api::kinds::default(&kind, &mut value);
     let mut again = value.clone();
     api::kinds::default(&kind, &mut again);
-    assert_eq!(again, value, "defaults are filled in once");
+    assert_eq!(again, value, "defaulting is idempotent");
     let _ = api::validation::create(&kind, &value);
     let _ = api::validation::update(&kind, &value, &value, "");
     if &*kind.kind == "CustomResourceDefinition" {
@@ -91,7 +91,7 @@ fn take(mut value: Value) {
     store(&kind, &value);
 }
 
-/// A definition's own kinds, and an object of each: the definition itself, under their names.
+/// Builds the kinds of a CustomResourceDefinition, and uses the definition itself as an object of each.
 fn define(definition: &Value) {
     for kind in api::kinds::custom::from_crd(definition).into_iter().flatten() {
         let mut value = definition.clone();
@@ -107,7 +107,7 @@ fn define(definition: &Value) {
 fn store(kind: &Kind, value: &Value) {
     let Ok(body) = api::kinds::body(&kind.resource, value) else { return };
     let object = body.join(Key::new(&kind.resource, "n", "x"), Uid(7), Millis(1_000), Revision(12));
-    assert_eq!(object.body(), body, "the hole is filled and taken out again");
+    assert_eq!(object.body(), body, "the body survives a round trip through the stored object");
     let stored = object.value();
     assert!(stored.is_object(), "what is stored can be read");
     assert_eq!(stored.get("spec"), value.get("spec"));

@@ -1,12 +1,12 @@
-//! What is fuzzed: each target takes bytes as a client may send them, and panics if what comes of them breaks a rule. It measures
-//! nothing and makes up nothing: the fuzzer does (`fuzz/src`), and the tests of the API server replay what is kept (`fuzz/corpus`).
+//! The fuzz targets. Each takes untrusted bytes and panics if an invariant is violated. The API server's tests also use
+//! them to replay `fuzz/corpus`.
 mod body;
 mod patch;
 mod request;
 mod selector;
 mod word;
 
-/// A name, as `scripts/fuzz` and the folders of the corpus know it, and what takes the bytes.
+/// Each target's name, as used by `scripts/fuzz` and the corpus folders, and its function.
 pub const TARGETS: [(&str, fn(&[u8])); 7] = [
     ("json", body::json),
     ("yaml", body::yaml),

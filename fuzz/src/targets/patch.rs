@@ -1,4 +1,5 @@
-//! Patches: three lines, `WAY`, the object as it is, and the patch. WAY is json, merge, strategic or apply. Nobody is asked.
+//! Fuzzes patches. The input has three lines: the patch type (json, merge, strategic or apply), the object, and the
+//! patch.
 use crate::targets::body::kind_of;
 use api::kind::Kind;
 use api::schema::structure::message;
@@ -23,20 +24,21 @@ pub fn run(bytes: &[u8]) {
         b"apply" => return twice(&kind, &old, &new),
         _ => return,
     };
-    // What a patch makes may be too deep for an object, which is then refused; it never ends the process.
+    // The result may be nested too deeply. That must be an error, not a stack overflow.
     if let Ok(patched) = patched {
         let _ = api::kinds::body(&kind.resource, &patched);
     }
 }
 
-/// Who applies the same again changes nothing, nor does another, who then owns it too.
+/// Applying the same configuration again changes nothing. Applying it as another manager changes only the managed
+/// fields.
 fn twice(kind: &Kind, old: &Value, config: &Value) {
     if !config.is_object() || !old.is_object() {
         return;
     }
     let writer = |name, time, force| FieldManager { name, api_version: "v1", subresource: "", time, force };
     let place = SchemaPath::of(kind);
-    // What is applied is checked before, and what is there was.
+    // The server checks both objects before it applies.
     if server_side_apply::check(place, config).is_err() || server_side_apply::check(place, old).is_err() {
         return;
     }
@@ -44,7 +46,7 @@ fn twice(kind: &Kind, old: &Value, config: &Value) {
         return;
     };
     let again = server_side_apply::apply(place, Some(&once), config, writer("a", "2026-01-01T00:00:01Z", false));
-    assert_eq!(again.as_ref(), Ok(&once), "to apply it again changes something");
+    assert_eq!(again.as_ref(), Ok(&once), "a repeated apply changed the object");
     let other = server_side_apply::apply(place, Some(&once), config, writer("b", "2026-01-01T00:00:02Z", false));
     let without = |mut value: Value| {
         if let Some(meta) = value.get_mut("metadata").and_then(Value::as_object_mut) {
@@ -52,5 +54,5 @@ fn twice(kind: &Kind, old: &Value, config: &Value) {
         }
         value
     };
-    assert_eq!(other.map(without), Ok(without(once)), "to apply it as another changes something");
+    assert_eq!(other.map(without), Ok(without(once)), "the same apply by another manager changed the object");
 }

@@ -1,4 +1,5 @@
-//! What a pod may send to its node's name server, and what another name server may say. The tests of the node replay what is kept of it.
+//! Fuzzes the node's DNS server with queries from pods and responses from upstream servers. The node's tests replay
+//! this corpus.
 use node::dns::answer::{Step, answer, answers, asked_of, failed, joined, lasts};
 use node::dns::{Known, zone::Zone};
 use serde_json::{Value, json};
@@ -32,7 +33,7 @@ pub fn run(bytes: &[u8]) {
             }
             Step::Nothing => {}
         }
-        // As what another server says to a question that leads to it.
+        // Also treat the input as an upstream response for an ExternalName Service.
         assert!(joined(OUT, &[], bytes, tcp).len() <= most);
     }
     let _ = lasts(bytes);

@@ -1,5 +1,5 @@
-//! Whole requests, as HTTP/1 writes them, to an API server in this process: `METHOD PATH`, headers, an empty line, the body. It
-//! answers each, and never with a defect of its own.
+//! Fuzzes an in-process API server with whole requests: `METHOD PATH`, headers, an empty line, the body. No request may
+//! panic.
 use apiserver::http::request::{Content, Pieces, Request};
 use apiserver::identity::User;
 use apiserver::server::ApiServer;
@@ -10,9 +10,9 @@ use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
 use std::cell::RefCell;
 
-/// Requests to one server; then another begins, so that what one leaves behind stays small.
+/// The server is replaced after this many requests, to keep its state small.
 const REQUESTS_MAX: usize = 512;
-/// Pieces that are read of one stream.
+/// Chunks that are read from one streaming response.
 const PIECES_MAX: usize = 64;
 
 struct World {
@@ -70,7 +70,7 @@ async fn answered(server: &ApiServer, request: Request) {
     match response.content {
         Content::Whole(bytes) => {
             let told = String::from_utf8_lossy(&bytes);
-            assert!(!told.contains("met a defect"), "{method} {uri}: {told}");
+            assert!(!told.contains("request handler panicked"), "{method} {uri}: {told}");
             let json = response.headers.get("content-type").is_some_and(|kind| kind == "application/json");
             if json && !(300..400).contains(&code) {
                 serde_json::from_slice::<serde_json::Value>(&bytes)
@@ -82,7 +82,7 @@ async fn answered(server: &ApiServer, request: Request) {
     }
 }
 
-/// What comes of a stream without waiting for the world to change.
+/// Reads the chunks that are ready, without waiting.
 async fn some(mut pieces: Pieces) -> usize {
     let mut size = 0;
     for _ in 0..PIECES_MAX {

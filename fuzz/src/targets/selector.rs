@@ -1,4 +1,4 @@
-//! Selectors of labels and fields: read, and asked of an object. A selector that is read decides, whatever it says.
+//! Fuzzes label and field selectors: parsing, and matching against an object.
 use api::object::key::Key;
 use api::selector::{FieldSelector, LabelSelector};
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! What stands in a word: quantities, names, times, paths, places in an object. Read, and printed again where that has a form.
+//! Fuzzes the parsers of short strings: quantities, names, times, URL paths and JSONPath, with round trips where
+//! possible.
 use api::jsonpath;
 use api::quantity::Quantity;
 use api::revision::Millis;
@@ -16,7 +17,7 @@ pub fn run(bytes: &[u8]) {
         let _ = check(text);
     }
     let made = names::generate(text, 7);
-    assert!(made.len() <= names::generate(&"x".repeat(300), 7).len(), "a name that is made is short: {made:?}");
+    assert!(made.len() <= names::generate(&"x".repeat(300), 7).len(), "a generated name is too long: {made:?}");
     let _ = names::config_key(text);
     if let Some(time) = Millis::parse(text) {
         assert_eq!(Millis::parse(&time.rfc3339_micro()).map(|again| again.0 / 1_000), Some(time.0 / 1_000));

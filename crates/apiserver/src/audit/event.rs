@@ -1,4 +1,4 @@
-//! An event of the audit stream (audit.k8s.io/v1), written straight from what is known of a request. It decides nothing and reads no policy.
+//! The audit event (audit.k8s.io/v1), serialized directly from the request context.
 use crate::http::request::agent;
 use crate::identity::User;
 use crate::request::context::RequestContext;
@@ -11,11 +11,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Why a request was let pass or not.
+/// Annotations that record the authorization result.
 const DECISION: &str = "authorization.k8s.io/decision";
 const REASON: &str = "authorization.k8s.io/reason";
 
-/// One line of the stream.
+/// One line of the audit log.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Event<'a> {
@@ -48,7 +48,7 @@ pub(super) struct Event<'a> {
     pub(super) annotations: BTreeMap<&'static str, &'a str>,
 }
 
-/// The object that was asked for (`ObjectReference`); what is empty is not told.
+/// The requested object. Empty fields are omitted.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Reference<'a> {
@@ -70,7 +70,7 @@ pub(super) struct Reference<'a> {
     subresource: &'a str,
 }
 
-/// The code, and what a Status says beside it.
+/// The HTTP status code, and the other fields if the response is a Status.
 #[derive(Serialize)]
 pub(super) struct Answer {
     metadata: Empty,
@@ -82,7 +82,7 @@ pub(super) struct Answer {
 #[derive(Serialize)]
 struct Empty {}
 
-/// Somebody, as Kubernetes shows them (`UserInfo`); nothing of nobody.
+/// Serializes as Kubernetes' `UserInfo`; as `{}` for an unauthenticated request.
 struct Shown<'a>(Option<&'a User>);
 
 impl Serialize for Shown<'_> {
@@ -103,7 +103,7 @@ impl Serialize for Shown<'_> {
 }
 
 impl<'a> Event<'a> {
-    /// Everything but the objects and what an answer says.
+    /// Fills all fields except the request and response objects and the Status details.
     pub(super) fn new(trail: &'a RequestContext, stage: Stage, level: Level, code: u16) -> Self {
         let ended = stage != Stage::RequestReceived;
         Self {
@@ -137,20 +137,20 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// As a line of JSON, with its newline.
+    /// Serializes the event as JSON with a trailing newline.
     pub(super) fn line(&self) -> Bytes {
         let mut text = Vec::with_capacity(LINE_BYTES);
-        // It is made of texts and values alone, which always have a form in JSON.
+        // Strings and JSON values always serialize.
         let _ = serde_json::to_writer(&mut text, self);
         text.push(b'\n');
         text.into()
     }
 }
 
-/// Bytes of a usual line.
+/// Typical size of an event.
 const LINE_BYTES: usize = 1_024;
 
-/// Who was refused was refused by the rules alone if no rule let them pass.
+/// The authorization annotations. A request without an allowing rule counts as forbidden.
 fn decision(trail: &RequestContext) -> BTreeMap<&'static str, &str> {
     let (decision, reason) = trail.rule.as_ref().map_or(("forbid", ""), |rule| ("allow", &**rule));
     BTreeMap::from([(DECISION, decision), (REASON, reason)])

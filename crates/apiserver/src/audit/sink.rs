@@ -1,21 +1,21 @@
-//! The port to where audit events go, and what a server is told of it. It knows no request.
+//! The interface to an audit backend, and the audit configuration.
 use api::audit::Policy;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
-/// Where audit events go.
+/// An audit backend.
 pub trait Sink: Send + Sync {
-    /// Takes one line, with its newline; `false` if it could not be taken.
+    /// Queues one line, including its newline. Returns `false` if the line was dropped.
     fn take(&self, line: Bytes) -> bool;
 
-    /// Where requests are to wait rather than events to be lost: until there is room for more. `None`: there is.
+    /// A full sink in blocking mode returns a future that completes when it has capacity. `None`: no need to wait.
     fn room(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }
 }
 
-/// What is remembered, and where.
+/// The audit policy and its backend.
 #[derive(Clone)]
 pub struct Audit {
     pub policy: Arc<Policy>,

@@ -1,21 +1,21 @@
-//! The port to those who know bearer tokens. Each says whose a token is, that it knows nothing of it, or why it is no good.
+//! The interface of bearer token authenticators (Kubernetes' `authenticator.Token`).
 use crate::identity::User;
 use futures::future::BoxFuture;
 
-/// Whom a token proved, and for which audiences it is good. None: it says nothing of audiences, and is good for the API's own.
+/// The user and audiences of a valid token. A token without audiences is valid for the API server's own audience.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenInfo {
     pub user: User,
     pub audiences: Vec<String>,
 }
 
-/// What came of a token: somebody, nobody, or why it is refused.
+/// `Ok(None)`: the authenticator does not recognize the token. `Err`: the reason for rejecting it.
 pub type TokenResult = Result<Option<TokenInfo>, String>;
 
 pub trait Authenticator: Send + Sync {
-    /// Whose `token` is. `audiences`: those that ask, of which the token must be for one if it is for any in particular.
+    /// Checks `token`. If the token has audiences, one of them must be in `audiences`.
     ///
     /// # Errors
-    /// In Kubernetes' words: the token is of a kind that this one knows, and no good.
+    /// Kubernetes' message, if the authenticator recognizes the token and it is invalid.
     fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, TokenResult>;
 }

@@ -1,15 +1,14 @@
-//! Where a request carries a bearer token (RFC 6750): in `Authorization`, or, for browsers that cannot set that, among the subprotocols of
-//! a WebSocket.
+//! Extracts a bearer token (RFC 6750) from the `Authorization` header, or from a WebSocket subprotocol (for browsers,
+//! which cannot set that header).
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use std::borrow::Cow;
 
-/// How the subprotocol that is a token begins.
+/// Prefix of the subprotocol that carries a token.
 const PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 
-/// The token, if there is one.
 #[must_use]
 pub fn token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     if let Some(value) = headers.get(AUTHORIZATION) {
@@ -21,7 +20,7 @@ pub fn token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     String::from_utf8(URL_SAFE_NO_PAD.decode(found).ok()?).ok().filter(|token| !token.is_empty()).map(Cow::Owned)
 }
 
-/// The subprotocols that a client offers for a WebSocket, without a token among them.
+/// The WebSocket subprotocols that the client offers, except the one that carries a token.
 pub fn protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     offered(headers).filter(|protocol| !protocol.is_empty() && !protocol.starts_with(PROTOCOL))
 }

@@ -1,5 +1,7 @@
-//! Bootstrap tokens (`abcdef.0123456789abcdef`): Secrets of kube-system, with which a new machine asks for its first certificate. The
-//! cluster's own join tokens have such names too, but keep a hash and no secret: they prove nothing here.
+//! Bootstrap tokens (`abcdef.0123456789abcdef`), stored as Secrets in kube-system. A new machine uses one to request
+//! its first certificate.
+//!
+//! Rutter's join tokens have the same Secret names, but store only a hash and are not valid here.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use crate::identity::User;
 use api::revision::Millis;
@@ -12,7 +14,7 @@ use ring::digest::{SHA256, digest};
 use store::view::View;
 
 const NAMESPACE: &str = "kube-system";
-/// The group of all whose tokens are of this kind, and how the others begin that a token may name.
+/// The group of all bootstrap token users, and the required prefix of their extra groups.
 const GROUP: &str = "system:bootstrappers";
 
 pub struct BootstrapTokens {
@@ -33,7 +35,7 @@ impl Authenticator for BootstrapTokens {
             let now = Millis(rt::wall());
             let mut user = proved(&self.member.view(), id, secret, now);
             if user.is_none() && self.member.leading().is_none() {
-                // It may have been made a moment ago, through another member.
+                // This follower may lag behind the member that created the token.
                 user = proved(&*self.member.linearizable().await.map_err(|why| why.0)?, id, secret, now);
             }
             Ok(user.map(|user| TokenInfo { user, audiences: Vec::new() }))
@@ -42,7 +44,7 @@ impl Authenticator for BootstrapTokens {
     }
 }
 
-/// Six letters and digits, a dot, sixteen of them.
+/// Splits a token into its id (6 characters) and secret (16 characters).
 fn parts(token: &str) -> Option<(&str, &str)> {
     let (id, secret) = token.split_once('.')?;
     let fine = |text: &str| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
@@ -58,7 +60,7 @@ fn proved(view: &View, id: &str, secret: &str, now: Millis) -> Option<User> {
     };
     let good = object.facet.deleting.is_none()
         && kept["type"] == "bootstrap.kubernetes.io/token"
-        // Digests are compared, so that the time it takes says nothing of the secret.
+        // Compare digests, so that timing reveals nothing about the secret.
         && data("token-secret").is_some_and(|kept| !kept.is_empty() && same(&kept, secret))
         && data("token-id").is_some_and(|kept| kept == id)
         && data("expiration").is_none_or(|text| text.is_empty() || Millis::parse(&text).is_some_and(|at| at > now))
@@ -71,7 +73,7 @@ fn proved(view: &View, id: &str, secret: &str, now: Millis) -> Option<User> {
     Some(User::new(&format!("system:bootstrap:{id}"), &groups))
 }
 
-/// `None`: it names a group that is not one for it, and is good for nothing.
+/// Returns `None` if an extra group is not allowed, which makes the token invalid.
 fn groups(extra: &str) -> Option<Vec<String>> {
     let mut groups: Vec<String> = vec![GROUP.into()];
     for group in extra.split(',').filter(|group| !group.is_empty()) {

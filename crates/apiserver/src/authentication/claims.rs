@@ -1,10 +1,10 @@
-//! What the tokens of service accounts say (KEP-1205, KEP-4193), and the older ones that live in Secrets. Shapes only.
+//! The claims of bound service account tokens (KEP-1205, KEP-4193) and of legacy tokens in Secrets.
 use super::jwt::audiences;
 use crate::authentication::signer::ISSUER;
 use api::revision::Millis;
 use serde_json::{Map, Value, json};
 
-/// Who made the tokens in Secrets, which have no end and are for no audience.
+/// The issuer of legacy tokens, which have no expiry and no audience.
 pub const LEGACY_ISSUER: &str = "kubernetes/serviceaccount";
 const LEGACY: &str = "kubernetes.io/serviceaccount/";
 
@@ -12,11 +12,11 @@ const LEGACY: &str = "kubernetes.io/serviceaccount/";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Named {
     pub name: String,
-    /// Empty: whichever has the name.
+    /// Empty matches any uid.
     pub uid: String,
 }
 
-/// Of whom, and bound to what.
+/// The service account of a token and the objects to which the token is bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims {
     pub audiences: Vec<String>,
@@ -33,7 +33,7 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// As a token carries them.
+    /// The JWT payload.
     #[must_use]
     pub fn to_value(&self) -> Value {
         let subject = format!("system:serviceaccount:{}:{}", self.namespace, self.account.name);
@@ -60,13 +60,13 @@ impl Claims {
             "exp": expires, "jti": self.id, "kubernetes.io": private})
     }
 
-    /// What proved claims say; `None` if they are not of a service account.
+    /// Parses a verified JWT payload; `None` if it is not a service account token.
     #[must_use]
     pub fn read(claims: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let named = |value: &Value| Named { name: text(&value["name"]), uid: text(&value["uid"]) };
         let optional = |value: &Value| value.is_object().then(|| named(value));
-        // JSON has one kind of number: seconds may have a fraction.
+        // Timestamps may have a fraction.
         let seconds = |value: &Value| value.as_u64().or_else(|| value.as_f64().map(|seconds| seconds.max(0.0) as u64));
         let read = if claims["iss"] == LEGACY_ISSUER {
             let legacy = |member: &str| text(&claims[format!("{LEGACY}{member}")]);
@@ -79,7 +79,7 @@ impl Claims {
                 audiences: audiences(claims),
                 issued: seconds(&claims["iat"]).unwrap_or(0),
                 not_before: seconds(&claims["nbf"]).unwrap_or(0),
-                // Whoever signs with our key always says when it ends.
+                // Every bound token that Rutter signs has an expiry.
                 expires: Some(seconds(&claims["exp"])?),
                 id: text(&claims["jti"]),
                 namespace: text(&private["namespace"]),
@@ -94,10 +94,10 @@ impl Claims {
         (whole && claims["sub"] == subject).then_some(read)
     }
 
-    /// Whether the token is good at `now`, with a minute's leeway for clocks that differ.
+    /// Checks `exp` and `nbf`, allowing one minute of clock skew.
     ///
     /// # Errors
-    /// In Kubernetes' words.
+    /// Kubernetes' message.
     pub fn timely(&self, now: Millis) -> Result<(), String> {
         let (now, leeway) = (now.0 / 1_000, crate::limits::TOKEN_LEEWAY.as_secs());
         if self.expires.is_some_and(|expires| now > expires.saturating_add(leeway)) {

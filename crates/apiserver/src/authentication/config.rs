@@ -1,5 +1,5 @@
-//! What an operator writes of others who know tokens, in Kubernetes' own files: an AuthenticationConfiguration
-//! (apiserver.config.k8s.io) for issuers of OpenID Connect, and a kubeconfig for a webhook. It reads texts; files are the caller's.
+//! Parses the configuration of external authenticators: an AuthenticationConfiguration (apiserver.config.k8s.io) for
+//! OIDC issuers, and a kubeconfig for a token webhook. The caller reads the files.
 use super::authenticator::Authenticator;
 use super::oidc::{Claim, Issuer, Oidc};
 use super::webhook::Webhook;
@@ -9,10 +9,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// Issuers of one file, as in Kubernetes.
+/// Maximum number of issuers, as in Kubernetes.
 const ISSUERS_MAX: usize = 64;
 
-/// Members of `jwt` that would need an expression language; who asks for them must not be believed that they work.
+/// Fields of `jwt` that need CEL. They are rejected, because ignoring them would be unsafe.
 const EXPRESSIONS: [&str; 5] = [
     "/claimMappings/username/expression",
     "/claimMappings/groups/expression",
@@ -21,18 +21,19 @@ const EXPRESSIONS: [&str; 5] = [
     "/userValidationRules",
 ];
 
-/// The authenticators of an AuthenticationConfiguration. `roots`: whom the machine believes (PEM), for issuers that name no authority.
+/// Builds the authenticators of an AuthenticationConfiguration. `roots` (PEM) is used for issuers without a CA of their
+/// own.
 ///
 /// # Errors
-/// In one line that says what to mend.
+/// A one-line description of the invalid field.
 pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, String> {
     let config = yaml(text)?;
     if config["kind"] != "AuthenticationConfiguration" {
-        return Err("its kind is not AuthenticationConfiguration".into());
+        return Err("kind must be AuthenticationConfiguration".into());
     }
     let list = config["jwt"].as_array().map(Vec::as_slice).unwrap_or_default();
     if list.len() > ISSUERS_MAX {
-        return Err(format!("it names {} issuers; the most is {ISSUERS_MAX}", list.len()));
+        return Err(format!("jwt has {} issuers; at most {ISSUERS_MAX} are allowed", list.len()));
     }
     let mut all: Vec<Arc<dyn Authenticator>> = Vec::with_capacity(list.len());
     for (number, jwt) in list.iter().enumerate() {
@@ -45,10 +46,10 @@ pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, 
     Ok(all)
 }
 
-/// One issuer of the file.
+/// Parses one entry of `jwt`.
 ///
 /// # Errors
-/// In words.
+/// A description of the invalid field.
 pub fn issuer(jwt: &Value) -> Result<Issuer, String> {
     let text = |pointer: &str| jwt.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
     if let Some(known) = EXPRESSIONS.iter().find(|pointer| jwt.pointer(pointer).is_some()) {
@@ -66,7 +67,7 @@ pub fn issuer(jwt: &Value) -> Result<Issuer, String> {
     let claim = |member: &str| -> Result<Claim, String> {
         let name = text(&format!("/claimMappings/{member}/claim"));
         let prefix = jwt["claimMappings"][member]["prefix"].as_str();
-        // A name without a prefix could be one that the cluster gives others: who wants none says so.
+        // Unprefixed names can collide with the cluster's own users, so an empty prefix must be explicit.
         if !name.is_empty() && prefix.is_none() {
             return Err(format!("claimMappings.{member}.prefix is required when claim is set; it may be empty"));
         }
@@ -95,10 +96,11 @@ pub fn issuer(jwt: &Value) -> Result<Issuer, String> {
     })
 }
 
-/// The webhook of a kubeconfig: its current context, or else its first cluster and user. `read` gives the text of a file that it names.
+/// Builds a webhook authenticator from the kubeconfig's current context, or else its first cluster and user. `read`
+/// reads a file that the kubeconfig refers to.
 ///
 /// # Errors
-/// In one line that says what to mend.
+/// A one-line description of the invalid field.
 pub fn webhook(
     text: &str,
     roots: &[u8],
@@ -114,10 +116,10 @@ pub fn webhook(
     let cluster = named("clusters", &context["cluster"])["cluster"].clone();
     let user = named("users", &context["user"])["user"].clone();
     let server = cluster["server"].as_str().filter(|server| server.starts_with("https://"));
-    let server = server.ok_or("its cluster's server must begin with https://")?;
+    let server = server.ok_or("cluster.server must begin with https://")?;
     let pem = |of: &Value, member: &str| -> Result<Option<Vec<u8>>, String> {
         if let Some(data) = of[format!("{member}-data")].as_str() {
-            let decoded = STANDARD.decode(data).map_err(|why| format!("{member}-data is no base64: {why}"))?;
+            let decoded = STANDARD.decode(data).map_err(|why| format!("{member}-data is not valid base64: {why}"))?;
             return Ok(Some(decoded));
         }
         of[member].as_str().map(|path| read(path).map(String::into_bytes)).transpose()
@@ -131,6 +133,6 @@ pub fn webhook(
 }
 
 fn yaml(text: &str) -> Result<Value, String> {
-    let parsed = api::codec::yaml::parse(text.as_bytes()).map_err(|why| format!("it is no YAML: {}", why.message))?;
+    let parsed = api::codec::yaml::parse(text.as_bytes()).map_err(|why| format!("invalid YAML: {}", why.message))?;
     Ok(parsed.value)
 }

@@ -1,4 +1,5 @@
-//! The cluster as an issuer of tokens that others can check (OpenID Connect Discovery 1.0, KEP-1393): what it is called, and its keys.
+//! Service account issuer discovery (OpenID Connect Discovery 1.0, KEP-1393): lets external systems verify the
+//! cluster's tokens.
 use crate::authentication::keys::PublicKey;
 use crate::authentication::signer::ISSUER;
 use crate::http::request::{Content, JSON, Response};
@@ -6,10 +7,10 @@ use api::status::Status;
 use hyper::header::{CACHE_CONTROL, HeaderValue};
 use serde_json::json;
 
-/// Where the two documents are served.
+/// The paths of the two documents.
 pub const CONFIGURATION: &str = "/.well-known/openid-configuration";
 pub const KEYS: &str = "/openid/v1/jwks";
-/// Keys change with the cluster's authority only: they may be kept for an hour.
+/// The keys change only with the cluster's CA, so clients may cache them for an hour.
 const KEPT: &str = "public, max-age=3600";
 const KEY_SET: &str = "application/jwk-set+json";
 
@@ -21,7 +22,7 @@ pub fn configuration() -> Response {
 }
 
 /// # Errors
-/// 406 for who takes no key set.
+/// 406 if the client does not accept a JWK set.
 pub fn key_set(accept: Option<&str>, key: &PublicKey) -> Result<Response, Status> {
     let mut asked =
         accept.unwrap_or("*/*").split(',').map(|clause| clause.split(';').next().unwrap_or_default().trim());

@@ -1,11 +1,11 @@
-//! JSON Web Tokens in their compact form (RFC 7519), signed: read, and believed only after a key was found that made the signature.
+//! Parses and verifies signed JSON Web Tokens in compact form (RFC 7519).
 use super::keys::PublicKey;
 use crate::limits::TOKEN_BYTES_MAX;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-/// A token taken apart. Nothing of it is proved.
+/// A parsed token whose signature is not yet verified.
 #[derive(Clone, Debug)]
 pub struct Jwt<'a> {
     algorithm: String,
@@ -16,7 +16,7 @@ pub struct Jwt<'a> {
 }
 
 impl<'a> Jwt<'a> {
-    /// `None`: it is no such token, and somebody else's.
+    /// Returns `None` if the token is not a JWT.
     #[must_use]
     pub fn read(token: &'a str) -> Option<Self> {
         if token.len() > TOKEN_BYTES_MAX {
@@ -39,13 +39,13 @@ impl<'a> Jwt<'a> {
         })
     }
 
-    /// Who it says made it. It may lie: this only tells whom to ask.
+    /// The unverified `iss` claim. Use it only to choose an authenticator.
     #[must_use]
     pub fn issuer(&self) -> &str {
         self.claims["iss"].as_str().unwrap_or_default()
     }
 
-    /// The claims, if one of `keys` signed them. A token that names its key is tried with that one.
+    /// Returns the claims if one of `keys` signed them. A `kid` header restricts which keys are tried.
     #[must_use]
     pub fn proved<'k>(&self, keys: impl IntoIterator<Item = &'k PublicKey>) -> Option<&Value> {
         let mut named = keys.into_iter().filter(|key| self.key.is_empty() || key.id.is_empty() || key.id == self.key);
@@ -54,7 +54,7 @@ impl<'a> Jwt<'a> {
     }
 }
 
-/// The audiences of claims: one text or a list of them.
+/// The `aud` claim, which is a string or a list of strings.
 #[must_use]
 pub fn audiences(claims: &Value) -> Vec<String> {
     match &claims["aud"] {
@@ -94,7 +94,7 @@ mod tests {
         }
     }
 
-    /// RS256 by another's hand: made with OpenSSL.
+    /// The key and token were generated with OpenSSL.
     #[test]
     fn rs256_is_checked() {
         let key = json!({"keys": [{"kty": "RSA", "e": "AQAB",

@@ -1,12 +1,11 @@
-//! Public keys that sign tokens: P-256 and RSA, read from and shown as JSON Web Keys (RFC 7517), and their signatures checked. It signs
-//! nothing.
+//! P-256 and RSA public keys: conversion from and to JSON Web Keys (RFC 7517), and signature verification.
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::digest::{SHA256, digest};
 use ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde_json::{Value, json};
 
-/// A key and the name that tokens know it by; empty: it has none.
+/// A key and its `kid`, which may be empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicKey {
     pub id: String,
@@ -21,21 +20,21 @@ pub enum Material {
     Rsa { n: Vec<u8>, e: Vec<u8> },
 }
 
-/// What stands before the point in a P-256 key's SubjectPublicKeyInfo (RFC 5480).
+/// The bytes before the point in a P-256 key's SubjectPublicKeyInfo (RFC 5480).
 const P256_HEAD: [u8; 26] = [
     0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
     0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
 impl PublicKey {
-    /// A P-256 key under the name that Kubernetes gives it: SHA-256 of its SubjectPublicKeyInfo.
+    /// As in Kubernetes, the key id is the SHA-256 of the SubjectPublicKeyInfo.
     #[must_use]
     pub fn p256(point: [u8; 65]) -> Self {
         let info = [&P256_HEAD[..], &point].concat();
         Self { id: URL_SAFE_NO_PAD.encode(digest(&SHA256, &info)), material: Material::P256(point) }
     }
 
-    /// The signing keys of a JSON Web Key Set; those of a kind that is not known are left out.
+    /// The signing keys of a JSON Web Key Set. Unsupported key types are skipped.
     #[must_use]
     pub fn of_set(set: &Value) -> Vec<Self> {
         let keys = set["keys"].as_array().into_iter().flatten();
@@ -61,7 +60,6 @@ impl PublicKey {
         Some(Self { id: key["kid"].as_str().unwrap_or_default().to_owned(), material })
     }
 
-    /// As a JSON Web Key.
     #[must_use]
     pub fn shown(&self) -> Value {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
@@ -74,8 +72,8 @@ impl PublicKey {
         }
     }
 
-    /// Whether `signature` of `message` by `algorithm` (RFC 7518: `ES256`, `RS256`) is of this key. Each key has one algorithm, so that a
-    /// token cannot choose another.
+    /// Verifies a signature (RFC 7518: `ES256`, `RS256`). Each key type accepts only one algorithm, so a token cannot
+    /// choose another.
     #[must_use]
     pub fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         match (&self.material, algorithm) {

@@ -1,6 +1,5 @@
-//! Tokens of an issuer that speaks OpenID Connect (Core 1.0, Discovery 1.0), as Kubernetes' structured authentication configuration
-//! describes it: whom to believe, and which claims are a user's name and groups. Its keys are fetched when they are first needed, and again
-//! when a token names one that is not known.
+//! The OpenID Connect authenticator (Core 1.0, Discovery 1.0). It fetches the issuer's keys on first use, and again
+//! when no known key verifies a token.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::jwt::{Jwt, audiences};
 use super::keys::PublicKey;
@@ -13,23 +12,23 @@ use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// What is believed of one issuer.
+/// The configuration of one issuer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Issuer {
-    /// `iss` of its tokens, and where it says where its keys are, unless `discovery` is another place.
+    /// The `iss` claim of its tokens. Also the base of the discovery URL, unless `discovery` is set.
     pub url: String,
     pub discovery: String,
-    /// Tokens must be for one of these.
+    /// A token must have one of these audiences.
     pub audiences: Vec<String>,
-    /// The claims that are a user's name, groups and uid; empty: none is.
+    /// The claims that hold the user's name, groups and uid; empty if not mapped.
     pub username: Claim,
     pub groups: Claim,
     pub uid: String,
-    /// Claims that must have a value.
+    /// Claim names with their required values.
     pub required: Vec<(String, String)>,
 }
 
-/// A claim, and what is put before its value.
+/// A claim name, and a prefix to add to its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
     pub name: String,
@@ -42,7 +41,7 @@ pub struct Oidc {
     keys: Mutex<Fetched>,
 }
 
-/// The keys, and when they were asked for last.
+/// The issuer's keys and the time of the last fetch.
 #[derive(Default)]
 struct Fetched {
     at: Option<rt::Instant>,
@@ -55,7 +54,7 @@ impl Oidc {
         Self { issuer, client, keys: Mutex::default() }
     }
 
-    /// The keys as they were fetched at most `age` ago. Who asks meanwhile waits for the same answer.
+    /// Returns keys that are at most `age` old. Concurrent callers share one fetch.
     async fn keys(&self, age: std::time::Duration) -> Result<Arc<Vec<PublicKey>>, String> {
         let mut fetched = self.keys.lock().await;
         let fresh = fetched.at.is_some_and(|at| rt::now().since(at) < age);
@@ -63,17 +62,17 @@ impl Oidc {
             fetched.at = Some(rt::now());
             match self.fetch().await {
                 Ok(keys) => fetched.keys = Arc::new(keys),
-                // Those that are known stay good while the issuer is away.
+                // Cached keys remain valid while the issuer is unreachable.
                 Err(why) if fetched.keys.is_empty() => {
                     fetched.at = None;
                     tracing::warn!(
                         issuer = self.issuer.url,
                         why,
-                        "the keys of an issuer cannot be fetched: its tokens are refused"
+                        "cannot fetch the OIDC issuer's keys; rejecting its tokens"
                     );
                     return Err(format!("oidc: fetching keys {why}"));
                 }
-                Err(why) => tracing::warn!(why, "the keys of an issuer could not be fetched again"),
+                Err(why) => tracing::warn!(why, "cannot refresh the OIDC issuer's keys; using the cached keys"),
             }
         }
         Ok(fetched.keys.clone())
@@ -88,9 +87,9 @@ impl Oidc {
         };
         let told = self.client.ask(&at, None, None).await?;
         if told["issuer"] != url.as_str() {
-            return Err(format!("{at}: it is the configuration of issuer {}", told["issuer"]));
+            return Err(format!("{at}: the discovery document belongs to another issuer: {}", told["issuer"]));
         }
-        let keys = told["jwks_uri"].as_str().ok_or_else(|| format!("{at}: it names no jwks_uri"))?;
+        let keys = told["jwks_uri"].as_str().ok_or_else(|| format!("{at}: the discovery document has no jwks_uri"))?;
         Ok(PublicKey::of_set(&self.client.ask(keys, None, None).await?))
     }
 
@@ -100,7 +99,7 @@ impl Oidc {
         let claims = match read.proved(&*keys) {
             Some(claims) => claims.clone(),
             None => {
-                // It may be signed with a new one.
+                // The issuer may have rotated its keys.
                 let keys = self.keys(ISSUER_ASK_AGAIN).await?;
                 let proved = read.proved(&*keys).cloned();
                 proved.ok_or("oidc: verify token: failed to verify signature: failed to verify id token signature")?
@@ -118,10 +117,10 @@ impl Authenticator for Oidc {
 }
 
 impl Issuer {
-    /// The user of proved claims; `now` in seconds.
+    /// Maps verified claims to a user. `now` is in seconds since the epoch.
     ///
     /// # Errors
-    /// In words, if the token is for others, late or early, or says not what a user needs.
+    /// If the audience is wrong, the token is expired or not yet valid, or a required claim is missing.
     pub fn user(&self, claims: &Value, now: u64) -> Result<User, String> {
         let seconds = |name: &str| claims[name].as_f64().map(|seconds| seconds.max(0.0) as u64);
         match seconds("exp") {
@@ -158,7 +157,7 @@ impl Issuer {
     /// One group or a list of them.
     fn groups(&self, claim: &Value) -> Result<Vec<String>, String> {
         let wrong =
-            || format!("oidc: parse groups claim {:?}: it is neither a text nor a list of texts", self.groups.name);
+            || format!("oidc: parse groups claim {:?}: must be a string or a list of strings", self.groups.name);
         match claim {
             Value::Null => Ok(Vec::new()),
             Value::String(one) => Ok(vec![one.clone()]),

@@ -1,5 +1,5 @@
-//! Tokens of service accounts. A signature is checked once; whether the account, and what the token is bound to, are still there is looked
-//! up each time, so that a token is worth nothing from the moment that its pod is gone.
+//! The service account token authenticator. Signature checks are cached. The account and the bound object are looked up
+//! on every request, so a token becomes invalid as soon as its pod is deleted.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::claims::{Claims, LEGACY_ISSUER, Named};
 use super::jwt::Jwt;
@@ -31,7 +31,7 @@ impl ServiceAccounts {
         Self { member, signer, proved: TokenCache::default() }
     }
 
-    /// `Ok(None)`: another has issued it.
+    /// Returns `Ok(None)` for a token of another issuer.
     fn prove(&self, token: &str) -> Result<Option<Arc<Claims>>, String> {
         if let Some(known) = self.proved.get(token) {
             return Ok(Some(known));
@@ -51,7 +51,7 @@ impl ServiceAccounts {
         claims.timely(now)?;
         let good_for = good_for(&claims, asked)?;
         let seen = match there(&self.member.view(), &claims, token, now) {
-            // What is missing here may have been made a moment ago, through another member.
+            // This follower may lag behind the member that created the object.
             Err(_) if self.member.leading().is_none() => {
                 let newest = self.member.linearizable().await.map_err(|why| why.0)?;
                 there(&newest, &claims, token, now)
@@ -68,7 +68,7 @@ impl Authenticator for ServiceAccounts {
     }
 }
 
-/// Which of the audiences that ask it is for; a legacy token is for the API's own, of which this is not asked.
+/// The requested audiences for which the token is valid. Empty for a legacy token, which has no audience.
 fn good_for(claims: &Claims, asked: &[String]) -> Result<Vec<String>, String> {
     if claims.expires.is_none() {
         return Ok(Vec::new());
@@ -81,7 +81,8 @@ fn good_for(claims: &Claims, asked: &[String]) -> Result<Vec<String>, String> {
     Ok(both)
 }
 
-/// Whether everything that the token stands on is there, with the uids that it says, and not long on its way out.
+/// Checks that the account and the bound objects exist, have the claimed uids, and are not past their deletion time
+/// plus leeway.
 fn there(view: &View, claims: &Claims, token: &str, now: Millis) -> Result<(), String> {
     let Claims { namespace, account, .. } = claims;
     let live = |object: &&Arc<Object>| {
@@ -113,7 +114,7 @@ fn there(view: &View, claims: &Claims, token: &str, now: Millis) -> Result<(), S
         }
     }
     match (&claims.pod, &claims.node) {
-        // The node is only told of a pod's token: the pod itself says where it may be used.
+        // In a token that is bound to a pod, the node claim is only informational.
         (Some(pod), _) => bound("pods", "pod", namespace, pod).map(drop),
         (None, Some(node)) => bound("nodes", "node", "", node).map(drop),
         (None, None) => Ok(()),

@@ -1,10 +1,10 @@
-//! The key that signs the tokens of service accounts, ES256 (RFC 7518).
+//! The key that signs service account tokens with ES256 (RFC 7518).
 //!
-//! It is made of a seed that every member derives from the key of the cluster's authority, as it does the secret of its sessions. So all
-//! members sign and believe alike from their first moment, after a restart, and when one takes another's place; nothing need be
-//! written, agreed on or carried over; and who may read Secrets, the log or its copies cannot make tokens, as they could if the key
-//! stood in the state. The price: tokens are renewed with the authority, not apart from it. Signing asks for no random number (RFC
-//! 6979), so that a simulated cluster runs the same again.
+//! Every member derives the seed from the cluster's CA key. So all members have the same signing key without storing or
+//! replicating it, and read access to Secrets, the log or a backup does not allow forging tokens. The cost: the key can
+//! only be rotated together with the CA.
+//!
+//! Signatures are deterministic (RFC 6979), which keeps simulations reproducible.
 use super::keys::PublicKey;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -13,23 +13,23 @@ use p256::ecdsa::{Signature, SigningKey};
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-/// Who makes the tokens, and the audience of those that name none: the API itself, by the name that it has inside every cluster.
+/// The issuer and default audience of tokens: the in-cluster URL of the API server.
 pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 
 pub struct Signer {
     key: SigningKey,
     public: PublicKey,
-    /// The head of every token, encoded.
+    /// The encoded JWT header.
     head: String,
 }
 
 impl Signer {
-    /// The key that belongs to `seed`, which is a secret.
+    /// Derives the key from the secret `seed`.
     #[must_use]
     pub fn from_seed(seed: &[u8; 32]) -> Self {
         let mut candidate = *seed;
         loop {
-            // All but one in four thousand million are keys.
+            // About one in 2^32 digests is not a valid key.
             let next = digest(&SHA256, &candidate);
             candidate.copy_from_slice(next.as_ref());
             let Ok(key) = SigningKey::from_slice(&candidate) else { continue };
@@ -44,7 +44,7 @@ impl Signer {
         }
     }
 
-    /// One that nobody else has: for a server that is alone.
+    /// A random key, for a standalone server.
     #[must_use]
     pub fn random() -> Self {
         let mut seed = [0; 32];
@@ -54,13 +54,13 @@ impl Signer {
         Self::from_seed(&seed)
     }
 
-    /// What others check its signatures with.
+    /// The public key.
     #[must_use]
     pub fn key(&self) -> &PublicKey {
         &self.public
     }
 
-    /// A token with these claims.
+    /// Returns a signed JWT with these claims.
     #[must_use]
     pub fn sign(&self, claims: &Value) -> String {
         let signed = format!("{}.{}", self.head, URL_SAFE_NO_PAD.encode(claims.to_string()));

@@ -1,4 +1,4 @@
-//! What was found out about tokens, for a while. Bounded; it keeps digests and never a token.
+//! A bounded cache of authentication results. It stores digests, never tokens.
 use crate::limits::TOKENS_KEPT;
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::time::Duration;
 /// SHA-256 of a token.
 type Digest = [u8; 32];
 
-/// Findings by token, each until its time.
+/// Results by token, each with an expiry time.
 pub struct TokenCache<T> {
     kept: Mutex<BTreeMap<Digest, (rt::Instant, T)>>,
 }
@@ -22,13 +22,13 @@ impl<T> Default for TokenCache<T> {
 impl<T: Clone> TokenCache<T> {
     #[must_use]
     pub fn get(&self, token: &str) -> Option<T> {
-        // A token may be long: its digest is made before anybody is kept waiting.
+        // Tokens can be long: hash before taking the lock.
         let digest = of(token);
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.get(&digest).filter(|(until, _)| *until > rt::now()).map(|(_, known)| known.clone())
     }
 
-    /// Keeps a finding; what has had its time makes room, and if nothing has, whichever stands first.
+    /// Stores a result. A full cache evicts expired entries, or else an arbitrary one.
     pub fn keep(&self, token: &str, known: T, lasts: Duration) {
         let (now, digest) = (rt::now(), of(token));
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);

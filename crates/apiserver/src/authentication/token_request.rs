@@ -1,4 +1,4 @@
-//! Tokens of service accounts, made: for a client that asks for one (`serviceaccounts/NAME/token`), and for a node on behalf of its pods.
+//! Issues service account tokens, for `serviceaccounts/NAME/token` and for the pods of a node.
 use crate::authentication::claims::{Claims, Named};
 use crate::authentication::signer::{ISSUER, Signer};
 use crate::write::metadata;
@@ -8,32 +8,31 @@ use api::status::{Cause, Status};
 use std::sync::Arc;
 use store::view::View;
 
-/// The shortest and the longest life that may be asked for, in seconds, as in Kubernetes.
+/// The allowed range of `expirationSeconds`, as in Kubernetes.
 const SECONDS_MIN: i64 = 600;
 const SECONDS_MAX: i64 = 1 << 32;
 
-/// What is asked for.
+/// The parameters of a TokenRequest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TokenSpec {
     pub namespace: String,
     pub account: String,
-    /// Empty: the API's own.
+    /// Empty: the API server's audience.
     pub audiences: Vec<String>,
     pub seconds: i64,
     pub bound: Option<Reference>,
 }
 
-/// The object with which a token ends.
+/// The object whose deletion invalidates the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reference {
     pub api_version: String,
     pub kind: String,
     pub name: String,
-    /// Empty: whichever has the name.
+    /// Empty matches any uid.
     pub uid: String,
 }
 
-/// A token and its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issued {
     pub token: String,
@@ -41,10 +40,10 @@ pub struct Issued {
     pub audiences: Vec<String>,
 }
 
-/// A token under the name `id`, of what is there in `view`.
+/// Signs a token with the JWT id `id`. The account and the bound object must exist in `view`.
 ///
 /// # Errors
-/// 404, 400, 409 or 422 in Kubernetes' words.
+/// 404, 400, 409 or 422 with Kubernetes' message.
 pub fn issue(view: &View, signer: &Signer, wanted: TokenSpec, now: Millis, id: u128) -> Result<Issued, Status> {
     let TokenSpec { namespace, account: name, audiences, seconds, bound } = wanted;
     let found = view.get("serviceaccounts", &namespace, &name);
@@ -85,7 +84,7 @@ fn lasting(seconds: i64) -> Result<u64, Status> {
     Err(status.about("authentication.k8s.io", "TokenRequest", ""))
 }
 
-/// Binds the token to what `reference` names.
+/// Adds the bound object to the claims.
 fn bind(view: &View, claims: &mut Claims, reference: &Reference) -> Result<(), Status> {
     let Reference { api_version, kind, name, uid } = reference;
     let find = |resource: &str, namespace: &str| -> Result<Arc<Object>, Status> {
@@ -135,7 +134,7 @@ fn bind(view: &View, claims: &mut Claims, reference: &Reference) -> Result<(), S
     Ok(())
 }
 
-/// The refusal of a request whose metadata names another account than its path.
+/// 422 for a TokenRequest whose metadata does not match its path.
 #[must_use]
 pub fn elsewhere(account: &str, member: &str, given: &str, what: &str) -> Status {
     let field = format!("metadata.{member}");
@@ -146,7 +145,7 @@ pub fn elsewhere(account: &str, member: &str, given: &str, what: &str) -> Status
     status.about("authentication.k8s.io", "TokenRequest", account)
 }
 
-/// What a request says beside its kind.
+/// Parses a TokenRequest.
 ///
 /// # Errors
 /// 422 if its metadata names another account.

@@ -1,5 +1,5 @@
-//! Secrets that hold a token of a service account without an end. A Secret of that type is complete from its first write: each member
-//! has the key, so nobody need come after it. The token is good as long as the Secret holds it.
+//! Secrets that hold a legacy service account token. Every member has the signing key, so the token is filled in when
+//! the Secret is written, and not later by a controller. It is valid as long as the Secret contains it.
 use crate::authentication::claims::{Claims, Named};
 use crate::authentication::union::AuthenticationConfig;
 use crate::write::metadata;
@@ -18,17 +18,17 @@ pub fn lacks_token(secret: &Value) -> bool {
     secret["type"] == TOKEN_SECRET && secret["data"]["token"].as_str().unwrap_or_default().is_empty()
 }
 
-/// Takes the token that was signed out of an answer: who may create Secrets may not therefore read them.
+/// Removes the new token from a response: permission to create Secrets does not imply permission to read them.
 pub fn hide_token(secret: &mut Value) {
     if let Some(data) = secret["data"].as_object_mut() {
         data.remove("token");
     }
 }
 
-/// The Secret as its creator is shown it.
+/// The Secret as it is returned to its creator.
 ///
 /// # Errors
-/// 500 if it cannot be an object, which it was.
+/// 500 if it cannot be encoded again, which would be a bug.
 pub fn without_token(secret: &Object) -> Result<Arc<Object>, Status> {
     let mut value = secret.value();
     hide_token(&mut value);
@@ -36,7 +36,8 @@ pub fn without_token(secret: &Object) -> Result<Arc<Object>, Status> {
     Ok(Arc::new(body.join(secret.key.clone(), secret.uid, secret.created, secret.revision)))
 }
 
-/// Puts into a Secret of that type what it does not hold yet. One whose account is not there stays as it is.
+/// Adds the missing token, namespace and CA certificate to a token Secret. Does nothing if the service account does not
+/// exist.
 pub fn fill(view: &View, trust: &AuthenticationConfig, secret: &mut Value) {
     if secret["type"] != TOKEN_SECRET {
         return;
@@ -47,7 +48,7 @@ pub fn fill(view: &View, trust: &AuthenticationConfig, secret: &mut Value) {
     let uid = found.uid.to_string();
     match secret["metadata"]["annotations"][ACCOUNT_UID].as_str().unwrap_or_default() {
         "" => secret["metadata"]["annotations"][ACCOUNT_UID] = uid.as_str().into(),
-        // It was another's of this name.
+        // The Secret belongs to an earlier account of the same name.
         known if known != uid => return,
         _ => {}
     }

@@ -1,4 +1,4 @@
-//! All who know tokens, asked one after another, and what a server trusts beside its own state.
+//! Tries all token authenticators in order (Kubernetes' `authentication/token/union`).
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::bootstrap::BootstrapTokens;
 use super::service_accounts::ServiceAccounts;
@@ -6,19 +6,19 @@ use super::signer::{ISSUER, Signer};
 use consensus::Member;
 use std::sync::Arc;
 
-/// What a server is told of whom to believe.
+/// Keys and external authenticators of an API server.
 #[derive(Clone)]
 pub struct AuthenticationConfig {
-    /// What the tokens of service accounts are signed with: the same on every member.
+    /// Signs service account tokens. All members have the same key.
     pub signer: Arc<Signer>,
-    /// Whose certificates the cluster's are signed by (PEM); empty: nobody knows.
+    /// The cluster's CA certificate (PEM); empty if unknown.
     pub authority_pem: Arc<str>,
-    /// Others who know tokens, asked after the cluster itself.
+    /// OIDC and webhook authenticators, tried after the built-in ones.
     pub others: Vec<Arc<dyn Authenticator>>,
 }
 
 impl Default for AuthenticationConfig {
-    /// A key of its own: for a server that is alone.
+    /// Uses a random signing key: suitable only for a standalone server.
     fn default() -> Self {
         Self { signer: Arc::new(Signer::random()), authority_pem: "".into(), others: Vec::new() }
     }
@@ -41,10 +41,10 @@ impl TokenAuthenticators {
         }
     }
 
-    /// Whose the token is. `audiences`: for whom that is asked; nobody in particular: the API.
+    /// Checks `token` for `audiences`, or for the API server's audience if that list is empty.
     ///
     /// # Errors
-    /// Why nobody believes it.
+    /// The reasons of all authenticators that rejected the token.
     pub async fn known(&self, token: &str, audiences: &[String]) -> TokenResult {
         let asked = if audiences.is_empty() { &self.own } else { audiences };
         let mut refused = Vec::new();

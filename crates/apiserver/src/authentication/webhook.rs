@@ -1,4 +1,4 @@
-//! A server of others that knows tokens: it is asked with a TokenReview (authentication.k8s.io/v1) and answers with its status.
+//! The token webhook authenticator: sends a TokenReview (authentication.k8s.io/v1) to an external server.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::token_cache::TokenCache;
 use crate::identity::User;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 pub struct Webhook {
     url: String,
     client: Client,
-    /// With what it is told who asks; empty: with nothing.
+    /// The API server's own token for the webhook; may be empty.
     bearer: String,
     answers: TokenCache<TokenResult>,
 }
@@ -23,21 +23,20 @@ impl Webhook {
     }
 
     async fn known(&self, token: &str, audiences: &[String]) -> TokenResult {
-        // An answer is for those who asked.
+        // The result depends on the audiences, so they are part of the cache key.
         let question = format!("{token}\n{}", audiences.join("\n"));
         if let Some(answer) = self.answers.get(&question) {
             return answer;
         }
         let review = self.review(token, audiences).await;
-        let review =
-            review.inspect_err(|why| tracing::warn!(why, "a token webhook does not answer: its tokens are refused"));
+        let review = review.inspect_err(|why| tracing::warn!(why, "token webhook failed; rejecting the token"));
         let answer = verdict(&review?["status"], audiences);
         let lasts = if matches!(answer, Ok(Some(_))) { WEBHOOK_KNOWN } else { WEBHOOK_UNKNOWN };
         self.answers.keep(&question, answer.clone(), lasts);
         answer
     }
 
-    /// The answered review. That it could not be asked is not kept.
+    /// Sends the TokenReview, with retries. Failures are not cached.
     async fn review(&self, token: &str, audiences: &[String]) -> Result<Value, String> {
         let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "metadata": {"creationTimestamp": null},
             "spec": {"token": token, "audiences": audiences}});
@@ -46,7 +45,7 @@ impl Webhook {
         loop {
             match self.client.ask(&self.url, Some(&review), bearer).await {
                 Err(why) if attempt < WEBHOOK_ATTEMPTS => {
-                    tracing::debug!(why, "a token webhook did not answer; it is asked again");
+                    tracing::debug!(why, "token webhook failed; retrying");
                     attempt += 1;
                     rt::sleep(WEBHOOK_PAUSE).await;
                 }
@@ -62,7 +61,7 @@ impl Authenticator for Webhook {
     }
 }
 
-/// What an answer says to `asked`, the audiences that were named to it. A token for others proves nothing here.
+/// Interprets a TokenReview status. A token that is valid only for other audiences is not accepted.
 fn verdict(status: &Value, asked: &[String]) -> TokenResult {
     if status["authenticated"] != true {
         return match status["error"].as_str().unwrap_or_default() {
@@ -77,7 +76,7 @@ fn verdict(status: &Value, asked: &[String]) -> TokenResult {
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
     let mut user = User::new(told["username"].as_str().unwrap_or_default(), &groups);
     if user.name.is_empty() {
-        return Err("the webhook named no user".into());
+        return Err("the token webhook returned no username".into());
     }
     user.uid = told["uid"].as_str().unwrap_or_default().into();
     let extra = told["extra"].as_object().into_iter().flatten();

@@ -1,8 +1,9 @@
-//! What a request attempts, read from where its path leads and from its field selector. It does not say whether somebody may.
+//! Builds the authorization attributes of a request from its path and field selector.
 use crate::request::info::RequestInfo;
 use api::authorization::AuthorizationAttributes;
 
-/// `verb` on the target. `fields`: what its field selector demands; a name there is as good as one in the path.
+/// The attributes of `verb` on the target. In a list or watch, a `metadata.name` in `fields` counts as the object's
+/// name.
 #[must_use]
 pub fn of<'a>(target: &'a RequestInfo, verb: &'a str, fields: &'a [(String, String)]) -> AuthorizationAttributes<'a> {
     let named = fields.iter().find(|(path, value)| path == "metadata.name" && valid(value));
@@ -10,7 +11,7 @@ pub fn of<'a>(target: &'a RequestInfo, verb: &'a str, fields: &'a [(String, Stri
         "" if matches!(verb, "list" | "watch") => named.map_or("", |(_, name)| name),
         name => name,
     };
-    // A namespace is in itself: so a Role in it can allow to read it.
+    // A Namespace object counts as inside itself, so that a Role in the namespace can allow reading it.
     let itself = target.group.is_empty() && target.resource == "namespaces";
     AuthorizationAttributes {
         verb,
@@ -28,7 +29,7 @@ fn valid(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && !name.contains(['/', '%'])
 }
 
-/// The terms of a field selector that demand a value. What is written with escapes is not looked into, which only ever allows less.
+/// The equality terms of a field selector. Terms with escapes are ignored, which can only make authorization stricter.
 #[must_use]
 pub fn demanded(selector: Option<&str>) -> Vec<(String, String)> {
     let terms = selector.unwrap_or_default().split(',').filter(|term| !term.contains(['\\', '!']));

@@ -1,5 +1,8 @@
-//! Who may read the past, and what of it is shown. Everything under `/asof/` needs `get moments.history.rutter.dev`; exact lists and watches
-//! need it only for revisions older than an hour. Namespaces that were made anew and the values of old Secrets are kept back.
+//! Access control for reading history.
+//!
+//! Requests under `/asof/` need `get moments.history.rutter.dev`. Exact lists and watches need it only for revisions
+//! older than an hour. The values of old Secrets are hidden, and so are objects of an earlier namespace of the same
+//! name.
 use crate::authorization;
 use crate::http::request::{Request, Response};
 use crate::identity::User;
@@ -24,16 +27,16 @@ use store::view::View;
 const GROUP: &str = "history.rutter.dev";
 const MOMENTS: &str = "moments";
 const SECRETS: &str = "secrets";
-/// The groups of access reviews and the like.
+/// The API groups of access, token and user reviews.
 const QUESTIONS: [&str; 2] = ["authorization.k8s.io", "authentication.k8s.io"];
 const READ: [&str; 3] = ["get", "list", "watch"];
-/// Marks a Secret of the past whose values are left out. No write may have it.
+/// Marks a past Secret whose values were removed. Writes with this annotation are rejected.
 const WITHHELD: &str = "history.rutter.dev/values-withheld";
 /// `kubectl apply` keeps the whole object there, values included.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const ROLES: &str = "reading the past needs this permission, which the roles admin and edit have";
 
-/// What somebody attempts who reads the past of `namespace`; empty: that of the whole cluster.
+/// The permission to read the history of `namespace`, or of the whole cluster if it is empty.
 fn moments(namespace: &str) -> AuthorizationAttributes<'_> {
     AuthorizationAttributes {
         verb: "get",
@@ -44,7 +47,7 @@ fn moments(namespace: &str) -> AuthorizationAttributes<'_> {
     }
 }
 
-/// Whether the request only asks a question about permissions or identity: those are answered for the past too.
+/// Whether the request is a review of permissions or identity. These POSTs are allowed under `/asof/`.
 #[must_use]
 pub fn review(method: &Method, target: &RequestInfo) -> bool {
     *method == Method::POST && QUESTIONS.contains(&&*target.group)
@@ -57,18 +60,18 @@ pub fn reads(request: &Request, target: Option<&RequestInfo>) -> Result<(), Stat
     if reads || target.is_some_and(|target| review(&request.method, target)) {
         return Ok(());
     }
-    Err(Status::new(405, "MethodNotAllowed", "the past cannot be changed: under /asof/ there is only reading"))
+    Err(Status::new(405, "MethodNotAllowed", "the past cannot be changed: /asof/ is read-only"))
 }
 
 /// # Errors
-/// 403 that names the permission which `user` lacks to read the past where `attempt` reads.
+/// 403 if `user` may not read the history of the requested namespace. The message names the missing permission.
 pub async fn may(room: &ServerState, user: &User, attempt: &AuthorizationAttributes<'_>) -> Result<(), Status> {
     let moments = moments(attempt.namespace);
     let answer = authorization::answer(room, user, &moments).await?;
     answer.map(|_| ()).map_err(|_| authorization::refusal(user, &moments, ROLES))
 }
 
-/// Whether `user` may read the past of any namespace, and so see which kinds there were.
+/// Whether `user` may read the history of at least one namespace. This also allows past discovery documents.
 #[must_use]
 pub fn anywhere(room: &ServerState, user: &User) -> bool {
     let view = room.member().view();
@@ -76,10 +79,10 @@ pub fn anywhere(room: &ServerState, user: &User) -> bool {
         || room.policies.anywhere(&view, user, &moments(""))
 }
 
-/// Why `user` may do in the past what they may do today, or why not: for access reviews.
+/// Evaluates an access review under `/asof/`, and returns the reason for allowing or denying.
 ///
 /// # Errors
-/// 503 if a refusal cannot be confirmed.
+/// 503 if a denial cannot be confirmed.
 pub async fn answer(
     room: &ServerState,
     user: &User,
@@ -93,12 +96,12 @@ pub async fn answer(
         return Ok(Err("the past cannot be changed".into()));
     }
     if matches!(attempt.subresource, "log" | "exec" | "attach" | "portforward" | "proxy") {
-        return Ok(Err("a past pod has no streams".into()));
+        return Ok(Err("logs, exec, attach, port-forward and proxy are not available under /asof/".into()));
     }
     Ok(authorization::answer(room, user, &moments(attempt.namespace)).await?.map_err(|_| ROLES.into()))
 }
 
-/// Leaves of `rules`, which `user` has in `namespace`, what holds for the past too.
+/// Reduces the user's `rules` in `namespace` to those that also apply under `/asof/`.
 #[must_use]
 pub fn rules(room: &ServerState, view: &View, user: &User, namespace: &str, rules: Vec<Rule>) -> Vec<Rule> {
     let may = authorization::authorize_at(room, view, user, &moments(namespace)).is_ok();
@@ -119,7 +122,7 @@ pub fn rules(room: &ServerState, view: &View, user: &User, namespace: &str, rule
     left.collect()
 }
 
-/// Whether the namespace that `attempt` reads is still the one of `past`, or `user` may read its past in all namespaces.
+/// Whether the requested namespace has the same uid as in `past`, or `user` may read the history of all namespaces.
 async fn same_namespace(
     room: &ServerState,
     user: &User,
@@ -136,10 +139,10 @@ async fn same_namespace(
         && authorization::answer(room, user, &moments("")).await?.is_ok())
 }
 
-/// The past that a request below `/asof/` reads.
+/// The view for a request under `/asof/`.
 ///
 /// # Errors
-/// As `read::past`; 403 if the namespace was another one then, and `user` may not read all.
+/// As `consistency::past`; 403 if the namespace has since been deleted and `user` lacks cluster-wide access.
 pub async fn at(
     room: &ServerState,
     moment: &Moment,
@@ -150,19 +153,21 @@ pub async fn at(
     if same_namespace(room, user, attempt, &past).await? {
         return Ok(past);
     }
-    let why =
-        format!("the namespace {:?} of that time was deleted; only who may read all may read it", attempt.namespace);
+    let why = format!(
+        "the namespace {:?} of that time was deleted; reading it requires cluster-wide permission",
+        attempt.namespace
+    );
     Err(authorization::refusal(user, &AuthorizationAttributes { namespace: "", ..*attempt }, &why))
 }
 
-/// The newest revision so long ago.
+/// The revision that was current `ago` before now.
 fn revision_before(room: &ServerState, ago: Duration) -> Revision {
     let ago = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
     room.member().revision_at(Millis(rt::wall().saturating_sub(ago)))
 }
 
-/// The oldest revision from which the caller may list and watch; 0 if all that is kept is theirs. An hour of the past is everybody's who may
-/// read the present.
+/// The oldest revision from which the user may list and watch; 0 if there is no restriction. The last hour needs no
+/// extra permission.
 async fn oldest(
     call: &ResourceRequest,
     attempt: &AuthorizationAttributes<'_>,
@@ -175,7 +180,8 @@ async fn oldest(
     Ok(open)
 }
 
-/// The view at a past revision for a list that asks for just that one; `None` if it is not kept, or not for the caller: they list anew.
+/// The view for a list at an exact revision. `None` if the revision is not retained or the user may not read it; the
+/// client must then relist.
 ///
 /// # Errors
 /// 503 if the log cannot be read.
@@ -192,16 +198,16 @@ pub async fn exact(call: &ResourceRequest, revision: Revision) -> Result<Option<
     Ok(Some(view).filter(|_| same))
 }
 
-/// What a watch that begins at a past revision may tell.
+/// Restrictions on a watch that starts at a past revision.
 pub struct Reach {
-    /// It may not begin before this revision.
+    /// The oldest allowed start revision.
     pub oldest: Revision,
-    /// When the namespace was created that it watches: an older object belonged to another one of that name.
+    /// Creation time of the watched namespace. Older objects belong to an earlier namespace of the same name.
     pub namespace: Option<Millis>,
 }
 
 /// # Errors
-/// 503 if a refusal cannot be confirmed.
+/// 503 if a denial cannot be confirmed.
 pub async fn reach(call: &ResourceRequest, revision: Revision) -> Result<Reach, Status> {
     let attempt = crate::authorization::attributes::of(&call.target, "watch", &[]);
     let view = call.room.member().view();
@@ -222,9 +228,9 @@ pub async fn reach(call: &ResourceRequest, revision: Revision) -> Result<Reach, 
     Ok(Reach { oldest, namespace: namespace.map(|found| found.created) })
 }
 
-/// Shows the objects of a view, and leaves out the values of old Secrets.
+/// Removes the values of old Secrets from responses.
 pub struct Showing {
-    /// The present, if the view is so old that only those Secrets are shown whole which have not changed since.
+    /// The current view, if redaction applies. Secrets that are unchanged in it keep their values.
     present: Option<Arc<View>>,
 }
 
@@ -239,7 +245,7 @@ impl Showing {
     }
 
     /// # Errors
-    /// 500 if what is left of a Secret is no object, which would be a defect.
+    /// 500 if the redacted Secret cannot be encoded, which would be a bug.
     pub fn object(&self, object: &Arc<Object>) -> Result<Arc<Object>, Status> {
         let Some(present) = &self.present else { return Ok(object.clone()) };
         if present.get_key(&object.key).is_some_and(|now| now.revision == object.revision) {
@@ -267,7 +273,7 @@ fn withheld(mut secret: Value) -> Value {
 }
 
 /// # Errors
-/// 422 for a Secret that was read from the past without its values: it would empty the one that is there.
+/// 422 for a redacted Secret: writing it would erase the current values.
 pub fn whole(call: &ResourceRequest, secret: &Value) -> Result<(), Status> {
     if secret["metadata"]["annotations"].get(WITHHELD).is_none() {
         return Ok(());
@@ -279,7 +285,7 @@ pub fn whole(call: &ResourceRequest, secret: &Value) -> Result<(), Status> {
     Err(metadata::invalid(&call.kind, metadata::text(secret, "name"), vec![cause]))
 }
 
-/// Whether the target is a moment: `GET /apis/history.rutter.dev/v1/moments/-15m` tells which revision that is.
+/// Whether the target is a Moment. `GET /apis/history.rutter.dev/v1/moments/-15m` resolves a time to a revision.
 #[must_use]
 pub fn is_moment(target: &RequestInfo) -> bool {
     (&*target.group, &*target.version, &*target.resource) == (GROUP, "v1", MOMENTS)
@@ -287,10 +293,10 @@ pub fn is_moment(target: &RequestInfo) -> bool {
         && target.subresource.is_empty()
 }
 
-/// The moment that the target names, as one revision.
+/// Resolves the named moment to a revision.
 ///
 /// # Errors
-/// 400 if it is none, or has not come; 410 if it is not kept any more.
+/// 400 if the moment is invalid or in the future, 410 if it is no longer retained.
 pub async fn moment(room: &ServerState, target: &RequestInfo) -> Result<Response, Status> {
     let past =
         consistency::past(room, &Moment::parse(&target.name).ok_or_else(|| info::no_moment(&target.name))?).await?;

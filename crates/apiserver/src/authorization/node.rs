@@ -1,5 +1,6 @@
-//! What a node may do (Kubernetes' Node authorizer with `AuthorizeNodeWithSelectors`, KEP-4601): read what pods bound to it refer to, its own
-//! objects, and what every node needs. What it may write of them is for `node_restriction`. It goes by one view and remembers nothing.
+//! Kubernetes' Node authorizer with `AuthorizeNodeWithSelectors` (KEP-4601). A node may access its own objects, the
+//! objects that its pods refer to, and the resources that every node needs. The NodeRestriction admission plug-in
+//! limits its writes further.
 pub mod references;
 
 use crate::authorization::rbac::authorizer::any_allows;
@@ -11,7 +12,7 @@ use references::{ReferencedResource, node_may_access};
 use std::sync::LazyLock;
 use store::view::View;
 
-/// What every node may do: the rules of the ClusterRole `system:node` that every cluster begins with.
+/// The permissions of every node: the rules of the default ClusterRole `system:node`.
 static RULES: LazyLock<Vec<Rule>> = LazyLock::new(|| {
     let of_nodes = |(resource, role): &&(&str, serde_json::Value)| {
         *resource == CLUSTER_ROLES && role["metadata"]["name"] == "system:node"
@@ -22,10 +23,10 @@ static RULES: LazyLock<Vec<Rule>> = LazyLock::new(|| {
 
 const LEASES: &str = "kube-node-lease";
 
-/// Whether the node that asks may do it; false for whoever is none.
+/// Whether the request is allowed; `false` if the user is not a node.
 ///
 /// # Errors
-/// What is to be said of why not.
+/// The reason for not allowing it.
 pub fn decide(view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> Result<bool, String> {
     let Some(node) = user.node() else { return Ok(false) };
     if node.is_empty() {
@@ -81,7 +82,7 @@ impl Asked<'_> {
         }
     }
 
-    /// Lists and watches too, of one name.
+    /// Allows get, and also list and watch of a single name.
     fn read_one(&self, of: ReferencedResource) -> Result<bool, String> {
         if !matches!(self.attempt.verb, "get" | "list" | "watch") {
             return Err("can only read resources of this type".into());
@@ -110,7 +111,7 @@ impl Asked<'_> {
         if !matches!(self.attempt.verb, "get" | "create" | "update" | "patch" | "delete") {
             return Err(format!("can only get, create, update, patch, or delete a {what}"));
         }
-        // The name of a new one stands in its body.
+        // The name of a new object is in the body; admission checks it.
         if self.attempt.verb == "create" || self.attempt.name == self.node { Ok(true) } else { Err(why.into()) }
     }
 

@@ -1,5 +1,5 @@
-//! OpenAPI as it is served: v2 in JSON and protobuf, v3 by group and version, with tags and hashes so that a client asks once.
-//! What the documents say is `api::openapi`'s.
+//! Serves the documents of `api::openapi`: v2 as JSON or protobuf, and v3 per group version, with ETags and hashes for
+//! caching.
 use crate::encoding::negotiation::first_of;
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use crate::state::ServedKinds;
@@ -9,10 +9,10 @@ use bytes::Bytes;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue, IF_NONE_MATCH, LOCATION, VARY};
 use serde_json::Value;
 
-/// gnostic's protobuf of a v2 document; its older name is still what clients ask for.
+/// The media type of gnostic's protobuf encoding. Clients still request the older spelling.
 const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 const V2_PROTOBUF_ONCE: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
-/// How long a document under its own hash may be kept: a year, milliseconds.
+/// Cache lifetime of a document that is requested by its hash: one year.
 const KEPT_MILLIS: u64 = 365 * 24 * 60 * 60 * 1_000;
 
 /// A document with an ETag, or 304 if the client has it.
@@ -36,7 +36,7 @@ fn under(request: &Request, tag: &str, document: Bytes, media: HeaderValue) -> R
     response.with(ETAG, &tag)
 }
 
-/// FNV-1a: it tells documents apart, and nothing is trusted because of it.
+/// FNV-1a. It only distinguishes documents and is not used for security.
 fn fingerprint(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
@@ -70,13 +70,13 @@ fn not_acceptable() -> Response {
     response
 }
 
-/// `GET /openapi/v3`. Kubernetes leaves its type to be guessed, and plain text is what is guessed.
+/// `GET /openapi/v3`. Kubernetes sets no content type here, so Go sends `text/plain`.
 #[must_use]
 pub fn index(served: &ServedKinds, request: &Request) -> Response {
     tagged(request, served.document("/openapi/v3", |kinds| Some(openapi::index(kinds))), TEXT)
 }
 
-/// `GET /openapi/v3/NAME`: under its hash it may be kept for ever, and another hash leads to this one. `hash`: as asked for.
+/// `GET /openapi/v3/NAME`. With the current `hash` the response is immutable; an outdated hash is redirected.
 #[must_use]
 pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str>) -> Response {
     let (group, version) = match name.split('/').collect::<Vec<_>>()[..] {

@@ -1,7 +1,6 @@
-//! What form an answer takes: Accept, in the client's order (no q weights, as in Kubernetes), and what a body may be.
+//! Content negotiation: the response format from `Accept`, and the body format from `Content-Type`.
 use api::status::Status;
 
-/// The form of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponseFormat {
     Json,
@@ -13,18 +12,18 @@ pub enum ResponseFormat {
     MetadataProtobuf,
 }
 
-/// What an endpoint can answer in, beside JSON and YAML.
+/// The formats that an endpoint supports besides JSON and YAML.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Offer {
     /// Table and PartialObjectMetadata.
     pub converted: bool,
-    /// Whole objects in protobuf: of kinds that have a message.
+    /// Protobuf; built-in kinds only.
     pub protobuf: bool,
-    /// The answer is a stream of events: there is none of YAML.
+    /// The response is a watch stream, which cannot be YAML.
     pub watch: bool,
 }
 
-/// The form of a body.
+/// The format of a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Body {
     Json,
@@ -32,7 +31,7 @@ pub enum Body {
     Protobuf,
 }
 
-/// The kinds of patch (RFC 6902, RFC 7396, Kubernetes' two own).
+/// JSON Patch (RFC 6902), JSON Merge Patch (RFC 7396), strategic merge patch, server-side apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Patch {
     Json,
@@ -41,7 +40,7 @@ pub enum Patch {
     Apply,
 }
 
-/// The first form of `accept` that can be given.
+/// The supported format that the client prefers.
 ///
 /// # Errors
 /// 406 if there is none.
@@ -64,16 +63,16 @@ pub fn form(accept: Option<&str>, offer: Offer) -> Result<ResponseFormat, Status
     }
 }
 
-/// What an error is told in: never as a Table, and in JSON if nothing else can be given.
+/// The format of an error response: never a Table, and JSON if negotiation fails.
 #[must_use]
 pub fn form_of_error(accept: Option<&str>) -> ResponseFormat {
     form(accept, Offer { protobuf: true, ..Offer::default() }).unwrap_or(ResponseFormat::Json)
 }
 
-/// The router's own refusal: the client wants nothing that a built-in kind is ever given in, whatever its parameters.
+/// Checks that the client accepts some media type of built-in kinds, ignoring parameters.
 ///
 /// # Errors
-/// 406 as Kubernetes' router words it.
+/// 406 with the message of Kubernetes' router.
 pub fn routed(accept: Option<&str>, list: bool) -> Result<(), Status> {
     let accept = accept.unwrap_or_default();
     if accept.trim().is_empty() || clauses(accept).iter().any(|clause| MEDIA.iter().any(|media| clause.takes(media))) {
@@ -87,7 +86,7 @@ pub fn routed(accept: Option<&str>, list: bool) -> Result<(), Status> {
     Err(Status::new(406, "NotAcceptable", message).detailed())
 }
 
-/// The first of `known` media types that the client takes; the first of all if it does not say.
+/// The client's preferred media type among `known`; the first one if there is no `Accept` header.
 #[must_use]
 pub fn first_of<'a>(accept: Option<&str>, known: &[&'a str]) -> Option<&'a str> {
     let accept = accept.filter(|accept| !accept.trim().is_empty()).unwrap_or("*/*");
@@ -107,12 +106,12 @@ const MEDIA: [&str; 3] = ["json", "yaml", "vnd.kubernetes.protobuf"];
 struct Clause<'a> {
     kind: &'a str,
     subtype: &'a str,
-    /// Thousandths.
+    /// The `q` value in thousandths.
     weight: u32,
     parameters: Vec<(&'a str, &'a str)>,
 }
 
-/// The parts of an Accept header, those of most weight first, what is named before what is not; else in the client's order.
+/// Sorts the clauses by weight, then specific types before wildcards, then in the client's order.
 fn clauses(accept: &str) -> Vec<Clause<'_>> {
     let mut clauses: Vec<Clause<'_>> = accept.split(',').filter_map(Clause::parse).collect();
     clauses.sort_by_key(|clause| (1_000 - clause.weight, clause.kind == "*", clause.subtype == "*"));
@@ -174,7 +173,7 @@ impl<'a> Clause<'a> {
     }
 }
 
-/// The version of aggregated discovery that `accept` asks for before it asks for the plain one.
+/// The requested version of aggregated discovery, unless the client prefers legacy discovery.
 #[must_use]
 pub fn aggregated(accept: Option<&str>) -> Option<&'static str> {
     for clause in accept.unwrap_or_default().split(',') {
@@ -194,10 +193,10 @@ pub fn aggregated(accept: Option<&str>) -> Option<&'static str> {
     None
 }
 
-/// What the body of a create, update or delete is; without a Content-Type it is JSON.
+/// The body format of a create, update or delete. The default is JSON.
 ///
 /// # Errors
-/// 415 for anything else.
+/// 415 for an unsupported media type.
 pub fn body(content_type: Option<&str>) -> Result<Body, Status> {
     match media(content_type) {
         "" | "application/json" => Ok(Body::Json),

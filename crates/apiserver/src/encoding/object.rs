@@ -1,4 +1,5 @@
-//! An object in the form that was asked for: its own bytes when it can be, another version, protobuf, Table, metadata or YAML when not.
+//! Encodes objects in the requested version and format: JSON, YAML, protobuf, Table or metadata only. Stored JSON is
+//! sent unchanged when possible.
 use crate::encoding::negotiation::{ResponseFormat, form_of_error};
 use crate::http::request::{Content, Response};
 use crate::request::resource::ResourceRequest;
@@ -12,11 +13,11 @@ use hyper::header::HeaderValue;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The version that a client reads, and how stored bytes become it.
+/// Converts stored objects to the requested API version.
 #[derive(Clone)]
 pub struct VersionEncoder {
     kind: Arc<Kind>,
-    /// How the bytes of an object of this very version begin.
+    /// The JSON prefix of an object that is stored in this version.
     head: Bytes,
 }
 
@@ -32,13 +33,12 @@ impl VersionEncoder {
         Self { kind: kind.clone(), head: head.into() }
     }
 
-    /// The object's bytes: its own, unless it is stored in another version or its schema is newer than it.
+    /// The stored bytes, converted only if the object has another version or is older than its schema.
     #[must_use]
     pub fn bytes(&self, object: &Object) -> Bytes {
         if self.own(object) {
             return object.bytes.clone();
         }
-        // Same shape under another name is converted by renaming; see `api::kinds::convert`.
         serde_json::to_vec(&self.value(object)).unwrap_or_default().into()
     }
 
@@ -57,7 +57,7 @@ impl VersionEncoder {
         value
     }
 
-    /// Whether it is shown as it is stored: in this version, and by the schema that this version has now.
+    /// Whether the object is stored in this version and was written under its current schema.
     fn own(&self, object: &Object) -> bool {
         object.revision.0 > self.kind.defined && object.bytes.starts_with(&self.head)
     }
@@ -108,18 +108,18 @@ pub fn one(call: &ResourceRequest, code: u16, object: &Arc<Object>) -> Result<Re
     }
 }
 
-/// A response with something that is not in the log: a dry run's result, a Scale, a review.
+/// A response with a value that is not stored: the result of a dry run, a Scale, a review.
 ///
 /// # Errors
-/// 500 if the value has not this form.
+/// 500 if encoding fails.
 pub fn answer(call: &ResourceRequest, code: u16, value: &Value) -> Result<Response, Status> {
     answer_in(call.form, code, value)
 }
 
-/// As `answer`, in a form of the caller's choice.
+/// As `respond_value`, in the given format.
 ///
 /// # Errors
-/// As `answer`.
+/// 500 if encoding fails.
 pub fn answer_in(form: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
     match form {
         ResponseFormat::Metadata => Ok(Response::value(code, &partial(value))),
@@ -131,10 +131,10 @@ pub fn answer_in(form: ResponseFormat, code: u16, value: &Value) -> Result<Respo
     }
 }
 
-/// A response with a Status: it is never a Table and has no metadata to be asked for alone.
+/// A response that is never converted to a Table or to metadata, such as a Status.
 ///
 /// # Errors
-/// 500 if the value has not this form.
+/// 500 if encoding fails.
 pub fn plain(form: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
     let protobuf = matches!(form, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
     let names = (value["apiVersion"].as_str().unwrap_or_default(), value["kind"].as_str().unwrap_or_default());
@@ -148,7 +148,7 @@ pub fn plain(form: ResponseFormat, code: u16, value: &Value) -> Result<Response,
     }
 }
 
-/// An error in a form that its reader takes.
+/// An error response in a format that the client accepts.
 #[must_use]
 pub fn refused(accept: Option<&str>, status: Status) -> Response {
     let form = form_of_error(accept);
@@ -167,7 +167,7 @@ pub fn refused(accept: Option<&str>, status: Status) -> Response {
 const META_VERSION: &str = "meta.k8s.io/v1";
 const PARTIAL: &str = "PartialObjectMetadata";
 
-/// Objects as protobuf: whole, or their metadata alone.
+/// Encodes objects, or only their metadata, as protobuf.
 #[derive(Clone)]
 pub struct ProtobufEncoder {
     printer: Printer,
@@ -178,10 +178,8 @@ pub struct ProtobufEncoder {
 }
 
 impl ProtobufEncoder {
-    /// For what the call is about, in its form.
-    ///
     /// # Errors
-    /// 500 for a kind that has no message; none is promised one.
+    /// 500 for a kind without a protobuf message. Content negotiation prevents this.
     pub fn of(call: &ResourceRequest) -> Result<Self, Status> {
         let (kind, version) = (&call.kind, VersionEncoder::of(call));
         if call.form == ResponseFormat::MetadataProtobuf {
@@ -207,7 +205,7 @@ impl ProtobufEncoder {
     }
 
     /// # Errors
-    /// 500 if `json` is no object.
+    /// 500 if `json` is not an object.
     pub fn json(&self, json: &[u8]) -> Result<Vec<u8>, Status> {
         self.printer.object(&self.api_version, &self.kind, json)
     }
@@ -232,7 +230,7 @@ pub fn yaml(code: u16, value: &Value) -> Result<Response, Status> {
 pub fn table(call: &ResourceRequest, meta: Value, objects: &[Arc<Object>]) -> Result<Response, Status> {
     let include = Include::of(call)?;
     let columns = api::table::columns(&call.kind);
-    // In the past, an age is that of then.
+    // Under `/asof/`, ages are relative to that moment.
     let now = call.past.as_ref().map_or_else(|| Millis(rt::wall()), |past| past.time());
     let version = VersionEncoder::of(call);
     let rows: Vec<Value> = objects.iter().map(|object| row(&version, include, object, now)).collect();
@@ -240,7 +238,7 @@ pub fn table(call: &ResourceRequest, meta: Value, objects: &[Arc<Object>]) -> Re
     Ok(Response::value(200, &table))
 }
 
-/// What of the object a row carries.
+/// The `includeObject` parameter: how much of the object a table row contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Include {
     Nothing,
@@ -250,7 +248,7 @@ pub enum Include {
 
 impl Include {
     /// # Errors
-    /// 400 for another word.
+    /// 400 for an unknown value.
     pub fn of(call: &ResourceRequest) -> Result<Self, Status> {
         match call.query.get("includeObject").unwrap_or("Metadata") {
             "None" => Ok(Self::Nothing),

@@ -1,5 +1,4 @@
-//! Answers for people: JSON with line breaks and two spaces a level, as Go's encoder indents. It changes bytes between values only, and needs
-//! no whole document: a long list is indented as it is written.
+//! Indents JSON as Go's encoder does. It works chunk by chunk, so a long list is indented while it is sent.
 use crate::http::request::{Content, Request, Response};
 use crate::request::options::Parameters;
 use bytes::Bytes;
@@ -7,10 +6,10 @@ use futures::StreamExt as _;
 use hyper::header::{ACCEPT, CONTENT_TYPE};
 use serde_json::Value;
 
-/// Programs of people who read what they are answered: they need not ask.
+/// User agents that get indented JSON by default.
 const PEOPLE: [&str; 3] = ["curl", "Wget", "Mozilla/5.0"];
 
-/// Whether this client is answered so: it says by `pretty=`, or is one that people sit before.
+/// Whether to indent, according to the `pretty` parameter or else the user agent.
 #[must_use]
 pub fn wanted(request: &Request) -> bool {
     let accept = request.header(ACCEPT).unwrap_or_default();
@@ -20,13 +19,13 @@ pub fn wanted(request: &Request) -> bool {
     let said = request.uri.query().filter(|query| query.contains("pretty"));
     let said = said.and_then(|query| Parameters::parse(Some(query)).ok());
     match said.as_ref().and_then(|query| query.get("pretty")) {
-        // Go's strconv.ParseBool; what it cannot read is false.
+        // Go's strconv.ParseBool; invalid values are false.
         Some(said) => matches!(said, "1" | "t" | "T" | "true" | "TRUE" | "True"),
         None => PEOPLE.iter().any(|people| request.agent().starts_with(people)),
     }
 }
 
-/// Whether what stands at `path` is written in the form that its client asks for. Documents that are kept as they are have one form.
+/// Whether responses at `path` may be indented. Fixed documents are never reformatted.
 #[must_use]
 pub fn negotiated(path: &str) -> bool {
     let document = ["/openapi", "/.well-known/", "/metrics", "/rutter/"];
@@ -57,13 +56,13 @@ pub fn text(value: &Value) -> Bytes {
     Indenter::default().piece(value.to_string().as_bytes())
 }
 
-/// Where in a document it is, between pieces.
+/// Parser state that is carried from one chunk to the next.
 #[derive(Debug, Default)]
 struct Indenter {
     depth: usize,
     in_text: bool,
     escaped: bool,
-    /// The last was an opening bracket: what is empty stays on one line.
+    /// The previous byte was an opening bracket. Empty objects and arrays stay on one line.
     opened: bool,
 }
 
@@ -134,6 +133,6 @@ mod tests {
             let (first, second) = plain.as_bytes().split_at(cut);
             assert_eq!([indenter.piece(first), indenter.piece(second)].concat(), want.as_bytes(), "{cut}");
         }
-        assert_eq!(Indenter::default().piece(want.as_bytes()), want, "what is indented stays so");
+        assert_eq!(Indenter::default().piece(want.as_bytes()), want, "indenting is idempotent");
     }
 }

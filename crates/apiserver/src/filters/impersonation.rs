@@ -1,4 +1,4 @@
-//! Acting as somebody else (`Impersonate-User` and its like), for who may. It proves nobody's identity.
+//! User impersonation with the `Impersonate-*` headers (Kubernetes' `filters/impersonation.go`).
 use crate::authorization::authorize;
 use crate::http::request::{Request, Response};
 use crate::identity::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User};
@@ -18,7 +18,7 @@ const ACCOUNT: &str = "system:serviceaccount:";
 const ACCOUNTS: &str = "system:serviceaccounts";
 const AUTHENTICATION: &str = "authentication.k8s.io";
 
-/// Whom a request wants to be taken for.
+/// The identity that the request asks to impersonate.
 #[derive(Debug, Default)]
 struct ImpersonationHeaders {
     name: String,
@@ -27,10 +27,11 @@ struct ImpersonationHeaders {
     extra: BTreeMap<String, Vec<String>>,
 }
 
-/// Whom `user` stands in for; `None` if the request names nobody (`nameless`: it may want to be somebody all the same).
+/// Authorizes impersonation and returns the impersonated user; `None` without `Impersonate-User` (see
+/// `reject_without_user`).
 ///
 /// # Errors
-/// 400 for a header that cannot be read or names nobody, 403 if they may not be one of what is named.
+/// 400 for unreadable or empty headers, 403 if `user` may not impersonate any part of the identity.
 pub async fn impersonated_user(room: &ServerState, user: &User, request: &Request) -> Result<Option<User>, Status> {
     let Some(wanted) = wanted(request)? else { return Ok(None) };
     if wanted.name.is_empty() {
@@ -67,7 +68,7 @@ pub async fn impersonated_user(room: &ServerState, user: &User, request: &Reques
     Ok(Some(taken_for(wanted)))
 }
 
-/// `None` if the request has no header for it.
+/// Returns `None` if the request has no impersonation header.
 fn wanted(request: &Request) -> Result<Option<ImpersonationHeaders>, Status> {
     let mut names = request.headers.keys().filter(|name| name.as_str().starts_with(PREFIX)).peekable();
     if names.peek().is_none() {
@@ -87,7 +88,9 @@ fn wanted(request: &Request) -> Result<Option<ImpersonationHeaders>, Status> {
     let nobody = wanted.name.is_empty() && wanted.uid.is_empty() && wanted.groups.is_empty() && wanted.extra.is_empty();
     if nobody {
         // A proxy that has lost its user's name must not act with its own rights.
-        return Err(Status::bad_request("the request has Impersonate- headers, and none of them names anybody"));
+        return Err(Status::bad_request(
+            "the request has Impersonate- headers, but they name no user, group, uid or extra",
+        ));
     }
     Ok(Some(wanted))
 }
@@ -120,8 +123,8 @@ fn taken_for(wanted: ImpersonationHeaders) -> User {
     User { name: wanted.name.into(), uid: wanted.uid.into(), groups, extra: extra.collect() }
 }
 
-/// The answer to who wants groups and the like of nobody: as in Kubernetes a text that shows references (kind, namespace, name, uid,
-/// version, revision, field).
+/// Kubernetes' plain-text 500 for impersonating groups, extras or a uid without a user. The text shows Go's
+/// `ObjectReference` fields: kind, namespace, name, uid, API version, resource version, field path.
 #[must_use]
 pub fn nameless(request: &Request) -> Option<Response> {
     let wanted = wanted(request).ok().flatten()?;

@@ -1,18 +1,18 @@
-//! How many requests are served at once, as in Kubernetes without priorities: those that read and those that change are counted apart,
-//! and what lasts (watches, streams) is not counted. Whoever finds no place is told to come again. It knows no request.
+//! Limits concurrent requests (Kubernetes' `maxinflight.go`). Read-only and mutating requests are counted separately;
+//! long-running requests are not counted.
 use crate::limits::{CHANGES_IN_FLIGHT_MAX, READS_IN_FLIGHT_MAX};
 use api::status::Status;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Places for requests.
+/// Counters of the requests in flight.
 #[derive(Default)]
 pub struct MaxInFlight {
     reads: AtomicUsize,
     changes: AtomicUsize,
 }
 
-/// A request's place, until it is dropped.
+/// Counts one request as in flight until dropped.
 pub struct InFlightGuard {
     flight: Arc<MaxInFlight>,
     mutating: bool,
@@ -23,10 +23,10 @@ impl MaxInFlight {
         if mutating { (&self.changes, CHANGES_IN_FLIGHT_MAX) } else { (&self.reads, READS_IN_FLIGHT_MAX) }
     }
 
-    /// A place. Who is `exempt` always gets one: an operator must not be locked out by a crowd.
+    /// Admits a request. An `exempt` request is always admitted, so that overload does not lock out administrators.
     ///
     /// # Errors
-    /// 429 if there is none.
+    /// 429 at the limit.
     pub fn enter(self: &Arc<Self>, mutating: bool, exempt: bool) -> Result<InFlightGuard, Status> {
         let (counter, most) = self.counter(mutating);
         if counter.fetch_add(1, Ordering::Relaxed) >= most && !exempt {
@@ -38,7 +38,7 @@ impl MaxInFlight {
         Ok(InFlightGuard { flight: self.clone(), mutating })
     }
 
-    /// How many read and how many change at this moment.
+    /// The numbers of read-only and of mutating requests in flight.
     #[must_use]
     pub fn now(&self) -> (usize, usize) {
         (self.reads.load(Ordering::Relaxed), self.changes.load(Ordering::Relaxed))
@@ -59,8 +59,8 @@ mod tests {
     fn a_crowd_waits_and_an_operator_does_not() {
         let flight = Arc::new(MaxInFlight::default());
         let crowd: Vec<InFlightGuard> =
-            (0..CHANGES_IN_FLIGHT_MAX).map(|_| flight.enter(true, false).expect("there is a place")).collect();
-        let refused = flight.enter(true, false).err().expect("there is none");
+            (0..CHANGES_IN_FLIGHT_MAX).map(|_| flight.enter(true, false).expect("below the limit")).collect();
+        let refused = flight.enter(true, false).err().expect("at the limit");
         assert_eq!((refused.code, refused.retry_after_seconds), (429, 1));
         let (reader, operator) = (flight.enter(false, false), flight.enter(true, true));
         assert!(reader.is_ok() && operator.is_ok());

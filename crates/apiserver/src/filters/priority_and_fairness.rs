@@ -1,5 +1,5 @@
-//! Which flow schema and priority level a request is of, told in two headers (KEP-1040). Everybody is served alike for all that: places are
-//! given by `flight`.
+//! API Priority and Fairness (KEP-1040), classification only: two response headers name the request's flow schema and
+//! priority level. Requests are not queued by priority; `max_in_flight` limits them.
 use crate::http::request::Response;
 use crate::request::context::RequestContext;
 use api::flow_control::{FlowSchema, LEVELS, SCHEMAS, Who};
@@ -10,19 +10,19 @@ use store::view::{ResourceSubset, View};
 const SCHEMA: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
 const LEVEL: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
 
-/// The schemas of the view that was last asked about, ready to be asked.
+/// Caches the parsed flow schemas of the most recently used view.
 #[derive(Debug, Default)]
 pub struct Flows(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
     part: ResourceSubset,
-    /// In the order in which they are asked: a schema, its uid, and its level's.
+    /// In matching order: the schema, its uid, and the uid of its priority level.
     flows: Arc<[(FlowSchema, String, String)]>,
 }
 
 impl Flows {
-    /// The response, with the headers that say what it was.
+    /// Adds the uids of the matching flow schema and its priority level to the response.
     #[must_use]
     pub fn told(&self, view: &View, trail: &RequestContext, response: Response) -> Response {
         if trail.actor().is_none() || trail.long_running() && trail.verb != "watch" {
@@ -46,7 +46,7 @@ impl Flows {
     }
 }
 
-/// A schema whose level is not there is as good as none.
+/// Skips schemas whose priority level does not exist.
 fn flows(view: &View) -> Vec<(FlowSchema, String, String)> {
     let of = |schema: &Arc<api::object::Object>| {
         let flow = FlowSchema::of(&schema.value());

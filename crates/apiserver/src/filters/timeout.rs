@@ -1,25 +1,23 @@
-//! How long a request may take: as long as its `timeout` says, and never longer than every request may. What lasts is for others to end.
+//! The request timeout: the `timeout` parameter, capped at `REQUEST_MAX`.
 use crate::limits::REQUEST_MAX;
 use crate::request::options::Parameters;
 use api::format::duration;
 use api::status::Status;
 use std::time::Duration;
 
-/// How long the request with these parameters may take.
-///
 /// # Errors
-/// 400 in Kubernetes' words if `timeout` is no duration.
+/// 400 with Kubernetes' message if `timeout` is not a duration.
 pub fn of(query: &Parameters) -> Result<Duration, Status> {
     let Some(text) = query.get("timeout") else { return Ok(REQUEST_MAX) };
     let nanos = duration::nanos(text)
         .map_err(|why| Status::bad_request(format!("invalid timeout specified in the request URL - time: {why}")))?;
-    // No time at all is what Kubernetes takes for no wish.
+    // As in Kubernetes, zero or less means the default.
     let asked = u64::try_from(nanos).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos);
     Ok(asked.map_or(REQUEST_MAX, |asked| asked.min(REQUEST_MAX)))
 }
 
 /// # Errors
-/// 504 as Kubernetes words it if `work` is not done in time. What it has begun may still come to pass.
+/// Kubernetes' 504 if `work` times out. A write that it has submitted may still be applied.
 pub async fn within<T>(most: Duration, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     rt::timeout(most, work).await.unwrap_or_else(|| {
         let why = "Timeout: request did not complete within requested timeout - context deadline exceeded";

@@ -1,5 +1,5 @@
-//! ComponentStatus: the parts of a control plane, which Kubernetes still lists though nothing keeps them. Here one process is all of
-//! them: whoever answers is well, and says so under the names that clients look for. It probes nobody.
+//! Serves ComponentStatus, a deprecated kind that is not stored. One Rutter process is the whole control plane, so a
+//! member that reaches a quorum reports all components as healthy.
 use crate::encoding::object;
 use crate::http::request::Response;
 use crate::read::consistency;
@@ -12,11 +12,11 @@ use api::status::Status;
 use serde_json::json;
 use std::sync::Arc;
 
-/// As Kubernetes names them; the second is where the state is kept.
+/// The names that clients expect from Kubernetes.
 const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
 /// # Errors
-/// 404 for another name, 503 if nobody can say that the log goes on.
+/// 404 for an unknown component, 503 without a quorum.
 pub async fn answer(call: &ResourceRequest, verb: &str) -> Result<Response, Status> {
     let view = consistency::newest(&call.room).await?;
     match verb {
@@ -32,7 +32,7 @@ pub async fn answer(call: &ResourceRequest, verb: &str) -> Result<Response, Stat
     }
 }
 
-/// An object like others, but that nobody wrote it.
+/// Builds an object that is not in the store.
 fn component(call: &ResourceRequest, name: &str) -> Arc<Object> {
     let value = json!({"apiVersion": "v1", "kind": "ComponentStatus", "metadata": {"name": name},
         "conditions": [{"type": "Healthy", "status": "True", "message": "ok"}]});

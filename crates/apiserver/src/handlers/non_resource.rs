@@ -1,4 +1,4 @@
-//! Everything that is no object: discovery, OpenAPI, version, health, metrics, and the cluster's own operations.
+//! Non-resource URLs: discovery, OpenAPI, version, health, metrics and `/rutter/v1/`.
 use crate::authentication::issuer_discovery;
 use crate::authorization;
 use crate::discovery;
@@ -25,7 +25,6 @@ use store::view::View;
 /// Prometheus' text format.
 const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
-/// A request whose path is no resource.
 pub struct Asked<'a> {
     pub request: &'a Request,
     pub user: &'a User,
@@ -39,7 +38,7 @@ fn plain(path: &str) -> &str {
     if trimmed.is_empty() { "/" } else { trimmed }
 }
 
-/// The rule by which `user` may ask for a path that is no resource.
+/// Authorizes a non-resource request and returns the rule that allows it.
 ///
 /// # Errors
 /// 403.
@@ -54,10 +53,10 @@ pub async fn check(room: &ServerState, user: &User, method: &Method, path: &str)
     .await
 }
 
-/// Answers a request that `check` has let pass.
+/// Serves an authorized request.
 ///
 /// # Errors
-/// 404, 405, or what an operation refuses.
+/// 404, 405, or the error of an administrative operation.
 pub async fn answer(room: &Arc<ServerState>, route: Route, asked: Asked<'_>) -> Result<Response, Status> {
     let read = matches!(asked.request.method, Method::GET | Method::HEAD);
     let path = plain(asked.path);
@@ -74,7 +73,7 @@ pub async fn answer(room: &Arc<ServerState>, route: Route, asked: Asked<'_>) -> 
         }
         Route::Other(path) => match path.as_str() {
             "/" => Ok(Response::json(200, pretty::text(&root(&served.kinds)))),
-            // For people, whoever asks: so Kubernetes has it.
+            // Kubernetes always indents this response.
             "/version" => Ok(Response::json(200, pretty::text(&version()))),
             "/openapi/v2" => Ok(openapi::v2(&served, asked.request)),
             "/openapi/v3" => Ok(openapi::index(&served, asked.request)),
@@ -114,7 +113,7 @@ fn discovered(room: &ServerState, served: &ServedKinds, route: &Route, request: 
     found.map_or_else(Response::page_not_found, |value| Response::value(200, &value))
 }
 
-/// Where clients reach this member; empty if it does not say, or asked for any port.
+/// This member's client address; empty if it is unknown or has port 0.
 fn address(room: &ServerState) -> String {
     let (member, members) = (room.member(), room.member().members());
     let own = members.into_iter().find(|standing| standing.info.id == member.id()).map(|standing| standing.info.api);
@@ -138,7 +137,7 @@ fn root(kinds: &KindRegistry) -> Value {
     json!({"paths": paths})
 }
 
-/// `gitVersion` is what clients parse as semver, and compare with what they know.
+/// Clients parse `gitVersion` as a semantic version.
 fn version() -> Value {
     json!({"major": "1", "minor": "35", "gitVersion": concat!("v1.35.0+rutter-", env!("CARGO_PKG_VERSION")),
         "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z", "goVersion": "none",
@@ -152,10 +151,10 @@ async fn health(room: &ServerState, path: &str, query: &Parameters) -> Response 
     let excluded: Vec<&str> = query.all("exclude").collect();
     let mut checks = vec![("ping", true), ("log", true)];
     if probe != "livez" {
-        // Ready is who can confirm with a majority that it is up to date.
+        // A member is ready if a quorum confirms that it is up to date.
         let asked = ["consensus", "etcd"].iter().any(|name| !excluded.contains(name));
         let sure = asked && room.member().linearizable().await.is_ok();
-        // It stands where others have etcd: who asks for that check by name means this one.
+        // `etcd` is an alias, for tools that request Kubernetes' check by name.
         checks.extend([("consensus", sure), ("etcd", sure)]);
         checks.push(("shutdown", !room.stopping()));
     }

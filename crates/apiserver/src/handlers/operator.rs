@@ -1,18 +1,18 @@
-//! The port to what operates the cluster itself, under `/rutter/v1/<verb>`: status, members, tokens, the log.
-//! `control` implements it. Only who may use such paths gets this far: `cluster-admin` may use all.
+//! The interface to cluster administration under `/rutter/v1/<verb>`: status, members, tokens, the log. `control`
+//! implements it. Requests are authorized as non-resource URLs before they arrive here.
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use serde_json::Value;
 
-/// One call.
+/// One administrative request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Operation {
-    /// Who asks, and with which program.
+    /// The user name and user agent.
     pub actor: Box<str>,
     pub agent: Box<str>,
-    /// What follows `/rutter/v1/`.
+    /// The path after `/rutter/v1/`.
     pub verb: String,
     /// Whether it may change anything (POST, PUT, DELETE).
     pub change: bool,
@@ -22,15 +22,14 @@ pub struct Operation {
     pub body: Value,
 }
 
-/// What an operation answers.
 pub enum Answer {
     Value(Value),
-    /// Lines as they come: the log.
+    /// A stream of lines, used for the log.
     Lines(BoxStream<'static, Bytes>),
 }
 
 pub trait Operator: Send + Sync {
     /// # Errors
-    /// 404 for a verb it does not know, and whatever the operation refuses with.
+    /// 404 for an unknown verb, or the operation's error.
     fn call(&self, operation: Operation) -> BoxFuture<'static, Result<Answer, Status>>;
 }

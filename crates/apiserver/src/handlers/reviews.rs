@@ -1,4 +1,4 @@
-//! Questions that are answered and not kept: may I, who am I, what may I.
+//! The review kinds, which are evaluated but not stored: access, rules, user and token reviews.
 mod access;
 mod rules;
 
@@ -11,7 +11,7 @@ use api::status::Status;
 use serde_json::{Value, json};
 
 /// # Errors
-/// 400 for a body that is no review, 422 for one that asks nothing or too much.
+/// 400 for a body that is not a review, 422 for an invalid spec.
 pub async fn review(call: &ResourceRequest) -> Result<Response, Status> {
     let decoded = decode::object(call, crate::request::options::FieldValidation::Ignore).await?;
     let mut review = decoded.value;
@@ -33,7 +33,7 @@ pub async fn review(call: &ResourceRequest) -> Result<Response, Status> {
     object::answer(call, 201, &review)
 }
 
-/// Whose a token is.
+/// The status of a TokenReview.
 async fn token(call: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
     let text = spec["token"].as_str().filter(|token| !token.is_empty());
     let text = text.ok_or_else(|| Status::bad_request("token is required for TokenReview in authentication"))?;

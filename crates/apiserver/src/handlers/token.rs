@@ -1,4 +1,4 @@
-//! POST of a ServiceAccount's `token`: a TokenRequest, answered and not kept.
+//! The `token` subresource of a ServiceAccount. A TokenRequest is not stored.
 use crate::authentication::token_request;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
@@ -11,7 +11,7 @@ use api::status::Status;
 use serde_json::{Value, json};
 
 /// # Errors
-/// 404 for an account that is not there, and what the request asks wrongly.
+/// 404 if the account does not exist; 400, 409 or 422 for an invalid request.
 pub async fn request(call: &ResourceRequest) -> Result<Response, Status> {
     write_options("CreateOptions", &call.query)?;
     let mut request = decode::plain(&call.request)?.unwrap_or_else(|| json!({}));
@@ -43,7 +43,7 @@ fn identify(request: &mut Value) -> Result<(), Status> {
             _ => {
                 let named = metadata::text(request, "name").to_owned();
                 return Err(Status::bad_request(format!(
-                    "the object {named:?} is no TokenRequest in authentication.k8s.io/v1"
+                    "the object {named:?} is not a TokenRequest in authentication.k8s.io/v1"
                 )));
             }
         }

@@ -1,4 +1,4 @@
-//! What comes in and what goes out, without sockets: a simulator or a test speaks these as well as HTTP does.
+//! Request and response types that do not depend on sockets. The HTTPS listener, the simulator and tests all use them.
 use crate::identity::User;
 use crate::limits::{AGENT_BYTES_MAX, WARNING_BYTES, WARNINGS_BYTES_MAX};
 use api::status::Status;
@@ -12,16 +12,15 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
 
-/// One request, its body read.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub method: Method,
     pub uri: Uri,
     pub headers: HeaderMap,
     pub body: Bytes,
-    /// Who asks, as the transport proved it; `None`: nobody proved anything.
+    /// The user authenticated by the transport (client certificate), if any.
     pub user: Option<User>,
-    /// The other end of the connection; `None`: there is none.
+    /// The client's address; `None` for in-process requests.
     pub from: Option<IpAddr>,
 }
 
@@ -31,43 +30,43 @@ impl Request {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
 
-    /// The values of a header that says who asks, or in whose name: UTF-8, as Kubernetes takes them.
+    /// The values of a credential or impersonation header. As in Kubernetes, they may be UTF-8.
     ///
     /// # Errors
-    /// 400 if one cannot be read: without it the request would act as somebody else.
+    /// 400 for invalid UTF-8: ignoring the header would run the request as another user.
     pub fn credentials(&self, name: &HeaderName) -> Result<Vec<&str>, Status> {
         let unreadable = |_| Status::bad_request(format!("the value of the header {name:?} is not UTF-8"));
         self.headers.get_all(name).iter().map(|value| str::from_utf8(value.as_bytes()).map_err(unreadable)).collect()
     }
 
-    /// The program that asks, as it names itself.
+    /// The user agent.
     #[must_use]
     pub fn agent(&self) -> &str {
         agent(self.headers.get(USER_AGENT))
     }
 }
 
-/// A program's name for itself, as much of it as is kept.
+/// The user agent, truncated to `AGENT_BYTES_MAX`.
 #[must_use]
 pub fn agent(header: Option<&HeaderValue>) -> &str {
     let agent = header.and_then(|agent| agent.to_str().ok()).unwrap_or_default();
     agent.get(..agent.floor_char_boundary(AGENT_BYTES_MAX)).unwrap_or_default()
 }
 
-/// The body of a request that has not come yet. Nothing is read of it before it is polled.
+/// A request body that is not read until this future is polled.
 pub type Arriving<'a> = BoxFuture<'a, Result<Bytes, Status>>;
 
-/// Bytes that come as they come: watch frames, log lines, the pieces of a long list.
+/// A streaming body: watch events, log lines, or the chunks of a long list.
 pub type Pieces = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 
-/// A connection that has left HTTP behind, and what is done with it.
+/// Takes over the connection after an HTTP upgrade.
 pub type Upgrade = Box<dyn FnOnce(Box<dyn Duplex>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
 
-/// Bytes both ways.
+/// A bidirectional byte stream.
 pub trait Duplex: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin {}
 impl<T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> Duplex for T {}
 
-/// What a response carries.
+/// The body of a response.
 pub enum Content {
     Whole(Bytes),
     Pieces(Pieces),
@@ -114,7 +113,7 @@ impl Response {
         Self::new(code, TEXT, Content::Whole(body.into()))
     }
 
-    /// What Go's mux says of a path that nobody serves.
+    /// The response of Go's HTTP mux for an unknown path.
     #[must_use]
     pub fn page_not_found() -> Self {
         Self::text(404, "404 page not found\n")
@@ -122,14 +121,14 @@ impl Response {
 
     #[must_use]
     pub fn with(mut self, name: HeaderName, value: &str) -> Self {
-        // A value that is no header value came from an object's own text; leaving it out loses only the header.
+        // Text taken from an object may be invalid in a header; omit the header then.
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.append(name, value);
         }
         self
     }
 
-    /// Adds a `Warning` header (RFC 7234, code 299) for each text, as long as there is room for it.
+    /// Adds a `Warning` header (RFC 7234, code 299) for each text, up to `WARNINGS_BYTES_MAX`.
     #[must_use]
     pub fn warn(mut self, warnings: &[String]) -> Self {
         let had: usize = self.headers.get_all(hyper::header::WARNING).iter().map(HeaderValue::len).sum();
@@ -162,7 +161,7 @@ impl From<Status> for Response {
     }
 }
 
-/// A value as bytes, with the newline that Kubernetes ends its answers with.
+/// Serializes JSON with a trailing newline, as Kubernetes does.
 #[must_use]
 pub fn text_of(value: &Value) -> Bytes {
     // A value holds only strings as keys, so this cannot fail.

@@ -1,5 +1,4 @@
-//! The handshake of a WebSocket (RFC 6455, section 4), and streams that only send: logs and watches. It knows nothing of what the
-//! messages mean.
+//! The WebSocket handshake (RFC 6455, section 4), and send-only streams for logs and watches.
 use crate::authentication::bearer;
 use crate::http::request::{Content, Duplex, Request, Response, TEXT, Upgrade};
 use api::status::Status;
@@ -12,17 +11,17 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode};
 
-/// Bytes of a message of a client that is only listened to.
+/// Size limit of client messages on a send-only stream.
 const HEARD_BYTES_MAX: usize = 64 * 1024;
 
-/// What a client offers that wants a WebSocket.
+/// A client's WebSocket upgrade request.
 pub struct Handshake {
     accept: String,
     offered: Vec<String>,
 }
 
 impl Handshake {
-    /// `None`: the request asks for no WebSocket.
+    /// Returns `None` if the request is not a WebSocket upgrade.
     #[must_use]
     pub fn of(request: &Request) -> Option<Self> {
         let websocket = request.header(UPGRADE).is_some_and(|upgrade| upgrade.eq_ignore_ascii_case("websocket"));
@@ -36,16 +35,16 @@ impl Handshake {
         self.offered.iter().any(|offered| offered == protocol)
     }
 
-    /// What the client names first.
+    /// The first offered subprotocol.
     #[must_use]
     pub fn first(&self) -> &str {
         self.offered.first().map_or("", String::as_str)
     }
 
-    /// The first of the client's that is one of `ours`. A client that offers none speaks `""`.
+    /// The first offered subprotocol that is supported. Offering none counts as `""`.
     ///
     /// # Errors
-    /// 403 as kube-apiserver answers if nothing is common to both.
+    /// 403, as from kube-apiserver, if none is supported.
     pub fn choose(&self, ours: &[&'static str]) -> Result<&'static str, Status> {
         let known = |offered: &str| ours.iter().find(|own| **own == offered).copied();
         let chosen =
@@ -56,7 +55,7 @@ impl Handshake {
         })
     }
 
-    /// The answer that ends HTTP; `run` speaks from then on.
+    /// The 101 response. `run` then takes over the connection.
     #[must_use]
     pub fn answer(&self, protocol: &str, run: Upgrade) -> Response {
         let mut response = Response::new(101, TEXT, Content::Upgrade(run));
@@ -67,7 +66,7 @@ impl Handshake {
     }
 }
 
-/// Sends `messages`, then closes; ends early when the client closes. What the client says is not heard.
+/// Sends `messages` and closes, or stops when the client closes. Client messages are ignored.
 #[must_use]
 pub fn sends(messages: BoxStream<'static, Message>) -> Upgrade {
     Box::new(move |client: Box<dyn Duplex>| Box::pin(send(client, messages)) as BoxFuture<'static, ()>)
@@ -84,7 +83,7 @@ async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, Message>
                 return;
             }
         }
-        // Whoever is gone needs no farewell.
+        // The client may have disconnected.
         let _ = sink.send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))).await;
         let _ = sink.close().await;
     };

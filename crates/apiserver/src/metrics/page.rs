@@ -1,4 +1,4 @@
-//! The counters as a page in Prometheus' text format. It reads them and counts nothing.
+//! Renders `/metrics` in the Prometheus text format.
 use super::{BOUNDS, Fixed, Metrics};
 use crate::state::ServerState;
 use dashmap::DashMap;
@@ -7,18 +7,18 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// All that this server and its member count.
+/// All metrics of this server and its member.
 #[must_use]
 pub fn print(room: &ServerState) -> String {
     let mut page = Page::default();
     let metrics = &room.metrics;
-    page.family("apiserver_request_total", "counter", "Requests, by what was asked and answered.");
+    page.family("apiserver_request_total", "counter", "Requests, by verb, resource and response code.");
     for (labels, value) in sorted(&metrics.requests) {
         page.line("apiserver_request_total", &labels, value);
     }
     page.durations(metrics);
     let (reads, changes) = room.flight.now();
-    page.family("apiserver_current_inflight_requests", "gauge", "Requests being served, but for those that last.");
+    page.family("apiserver_current_inflight_requests", "gauge", "Requests in flight, excluding long-running ones.");
     page.line("apiserver_current_inflight_requests", "request_kind=\"readOnly\"", reads);
     page.line("apiserver_current_inflight_requests", "request_kind=\"mutating\"", changes);
     let watches = room.open_watches();
@@ -36,7 +36,7 @@ pub fn print(room: &ServerState) -> String {
     page.one(
         "apiserver_audit_error_total",
         "counter",
-        "Audit events lost, for they came too fast.",
+        "Audit events dropped because the queue was full.",
         load(&metrics.audit_lost),
     );
     let view = room.member().view();
@@ -50,7 +50,12 @@ pub fn print(room: &ServerState) -> String {
     }
     page.one("rutter_revision", "gauge", "The newest revision that this member has seen.", view.revision().0);
     page.one("rutter_log_index", "gauge", "The newest log index that this member has applied.", view.index());
-    page.one("rutter_leader", "gauge", "Whether this member leads.", u64::from(room.member().leading().is_some()));
+    page.one(
+        "rutter_leader",
+        "gauge",
+        "Whether this member is the leader.",
+        u64::from(room.member().leading().is_some()),
+    );
     if let Some(usage) = rt::process::usage() {
         page.process(&usage);
     }
@@ -65,7 +70,7 @@ fn sorted(counts: &DashMap<String, AtomicU64, Fixed>) -> BTreeMap<String, u64> {
     counts.iter().map(|entry| (entry.key().clone(), load(entry.value()))).collect()
 }
 
-/// Families in the order they are first named, each with its lines.
+/// Metric families in order of declaration, each with its text.
 #[derive(Default)]
 struct Page {
     families: Vec<(String, String)>,
@@ -81,7 +86,7 @@ impl Page {
         let of = |known: &&mut (String, String)| known.0 == name || series == Some(&*known.0);
         if let Some((_, text)) = self.families.iter_mut().find(of) {
             let braces = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
-            // Writing into a text cannot fail.
+            // Writing to a String cannot fail.
             let _ = writeln!(text, "{name}{braces} {value}");
         }
     }
@@ -104,7 +109,7 @@ impl Page {
 
     fn durations(&mut self, metrics: &Metrics) {
         const NAME: &str = "apiserver_request_duration_seconds";
-        self.family(NAME, "histogram", "How long requests took, but for those that last.");
+        self.family(NAME, "histogram", "Request latency, excluding long-running requests.");
         let known: BTreeMap<String, ()> = metrics.durations.iter().map(|entry| (entry.key().clone(), ())).collect();
         for labels in known.into_keys() {
             let Some(durations) = metrics.durations.get(&labels) else { continue };
@@ -125,7 +130,7 @@ impl Page {
     }
 }
 
-/// Milliseconds as seconds, without zeros that say nothing.
+/// Formats milliseconds as seconds without trailing zeros.
 fn seconds(millis: u64) -> String {
     let text = format!("{}.{:03}", millis / 1_000, millis % 1_000);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()

@@ -1,4 +1,4 @@
-//! Which view a read is given: as new as it must be, or the past that was asked for.
+//! Chooses the view for a read: linearizable, possibly stale, at a given revision, or at a past time.
 use crate::limits::REVISION_WAIT_MAX;
 use crate::request::options::ResourceVersionMatch;
 use crate::state::ServerState;
@@ -8,10 +8,8 @@ use api::status::{Cause, Status};
 use std::sync::Arc;
 use store::view::View;
 
-/// The view that `freshness` asks for.
-///
 /// # Errors
-/// 503 without a majority, 504 if the revision lies in the future, 410 if it is gone.
+/// 503 without a quorum, 504 for a future revision, 410 for one that is no longer retained.
 pub async fn view(room: &ServerState, freshness: ResourceVersionMatch) -> Result<Arc<View>, Status> {
     match freshness {
         ResourceVersionMatch::Newest => newest(room).await,
@@ -24,23 +22,24 @@ pub async fn view(room: &ServerState, freshness: ResourceVersionMatch) -> Result
     }
 }
 
-/// A view that holds every acknowledged write.
+/// A linearizable view: it includes every acknowledged write.
 ///
 /// # Errors
-/// 503 without a majority.
+/// 503 without a quorum.
 pub async fn newest(room: &ServerState) -> Result<Arc<View>, Status> {
     room.member().linearizable().await.map_err(|why| Status::unavailable(why.0))
 }
 
-/// What a write starts from: conditions guard it, so the leader's own view will do.
+/// The view on which a write is based. The leader's local view is enough, because the write's conditions detect stale
+/// data.
 ///
 /// # Errors
-/// 503 without a majority.
+/// 503 without a quorum.
 pub async fn for_write(room: &ServerState) -> Result<Arc<View>, Status> {
     if room.member().leading().is_some() { Ok(room.member().view()) } else { newest(room).await }
 }
 
-/// The past.
+/// The view at `moment`.
 ///
 /// # Errors
 /// 410 outside retention, 400 in the future.
@@ -48,11 +47,11 @@ pub async fn past(room: &ServerState, moment: &Moment) -> Result<Arc<View>, Stat
     let now = Millis(rt::wall());
     let time = match *moment {
         Moment::Revision(revision) => {
-            // One that this member has not seen may have come elsewhere; one that has not come anywhere is not waited for.
+            // This member may lag, so catch up first. Do not wait for a revision that does not exist yet.
             if room.member().view().revision().0 < revision {
                 let newest = newest(room).await?.revision();
                 if newest.0 < revision {
-                    let message = format!("revision {revision} has not come yet: the newest is {newest}");
+                    let message = format!("revision {revision} is in the future: the newest is {newest}");
                     return Err(Status::bad_request(message));
                 }
             }
@@ -66,25 +65,25 @@ pub async fn past(room: &ServerState, moment: &Moment) -> Result<Arc<View>, Stat
         Moment::Ago(ago) => Millis(now.0.saturating_sub(ago)),
     };
     if time > now {
-        return Err(Status::bad_request(format!("{} has not come yet", time.rfc3339())));
+        return Err(Status::bad_request(format!("{} is in the future", time.rfc3339())));
     }
     let found = room.member().view_at_time(time).await.map_err(|why| Status::unavailable(why.0))?;
-    // Before the first write there was no cluster: an empty one would tell that it had nothing.
+    // The cluster did not exist before its first write, so an empty view would be misleading.
     match found.filter(|view| view.revision() > Revision(0)) {
         Some(found) => Ok(found),
         None => Err(before_history(room, &time.rfc3339()).await),
     }
 }
 
-/// 410 for a moment before the first that is kept, which it names.
+/// 410 for a moment before the retained history. The message names the oldest revision.
 async fn before_history(room: &ServerState, moment: &str) -> Status {
     let first = room.member().oldest().max(Revision(1));
-    let time = at(room, first).await.ok().flatten().map(|view| format!(", of {}", view.time().rfc3339()));
+    let time = at(room, first).await.ok().flatten().map(|view| format!(", written at {}", view.time().rfc3339()));
     let time = time.unwrap_or_default();
     Status::new(
         410,
         "Expired",
-        format!("nothing is kept of {moment}: the first revision that is kept is {first}{time}"),
+        format!("{moment} is outside the retained history: the oldest revision is {first}{time}"),
     )
 }
 
@@ -103,11 +102,12 @@ pub async fn at(room: &ServerState, revision: Revision) -> Result<Option<Arc<Vie
     room.member().view_at(revision).await.map_err(|why| Status::unavailable(why.0))
 }
 
-/// 410 for a revision that is not kept, or not for everybody.
+/// 410 for a revision that is not retained, or that the user may not read.
 #[must_use]
 pub fn expired(room: &ServerState) -> Status {
     let first = room.member().oldest();
-    let message = format!("The resourceVersion for the provided list is too old: the first that is kept is {first}.");
+    let message =
+        format!("The resourceVersion for the provided list is too old: the oldest retained revision is {first}.");
     Status::new(410, "Expired", message)
 }
 
@@ -116,7 +116,7 @@ async fn not_before(room: &ServerState, revision: Revision) -> Result<Arc<View>,
     if view.revision() >= revision {
         return Ok(view);
     }
-    // The leader has everything that was acknowledged: what it has not is not coming.
+    // The leader has every acknowledged write, so waiting would not help.
     let wait = if room.member().leading().is_some() { std::time::Duration::ZERO } else { REVISION_WAIT_MAX };
     let reached = rt::timeout(wait, room.member().reached(revision)).await;
     reached.ok_or_else(|| too_large(revision, room.member().view().revision()))

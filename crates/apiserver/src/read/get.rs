@@ -1,4 +1,4 @@
-//! GET of one object: its own bytes.
+//! GET of one object.
 use crate::authorization::history::Showing;
 use crate::encoding::object;
 use crate::http::request::Response;
@@ -9,7 +9,7 @@ use api::revision::Revision;
 use api::status::Status;
 
 /// # Errors
-/// 404, or as `read::view`.
+/// 404, or as `consistency::view`.
 pub async fn get(call: &ResourceRequest) -> Result<Response, Status> {
     let freshness = match call.query.get("resourceVersion").map(revision).transpose()? {
         None => ResourceVersionMatch::Newest,

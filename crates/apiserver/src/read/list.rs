@@ -1,4 +1,4 @@
-//! GET of a collection: one view, a page of it, its objects' own bytes joined in chunks. Nothing is decoded for plain JSON.
+//! GET of a collection, with pagination. A JSON list concatenates the stored bytes without decoding them.
 use crate::authorization::history::{self, Showing};
 use crate::encoding::negotiation::ResponseFormat;
 use crate::encoding::object;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
 
-/// A page of a list, and what its head says.
+/// One page of a list, and the values for its metadata.
 pub(crate) struct Page {
     view: Arc<View>,
     pub(crate) objects: Vec<Arc<Object>>,
@@ -28,7 +28,7 @@ pub(crate) struct Page {
 }
 
 /// # Errors
-/// As `query::list_options`, `Selection::new` and `read::view`; 410 for a continue token that is too old.
+/// As `Selection::new` and `consistency::view`; 410 for an expired continue token.
 pub async fn list(call: &ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
     let selection = Selection::new(call, options)?;
     let page = page(call, options, &selection).await?;
@@ -42,10 +42,10 @@ pub async fn list(call: &ResourceRequest, options: &ListOptions) -> Result<Respo
     answered(call, meta, page.objects).await
 }
 
-/// The objects as a list, in the form that was asked for.
+/// Encodes the objects as a list in the requested format.
 ///
 /// # Errors
-/// As `shape`.
+/// 400 for an unknown `includeObject`, 500 if encoding fails.
 pub async fn answered(call: &ResourceRequest, meta: Value, objects: Vec<Arc<Object>>) -> Result<Response, Status> {
     match call.form {
         ResponseFormat::Json => Ok(joined(call, &meta, objects)),
@@ -55,7 +55,7 @@ pub async fn answered(call: &ResourceRequest, meta: Value, objects: Vec<Arc<Obje
                 return Ok(Response::protobuf(200, envelopes.list(&meta, &objects)?));
             }
             let made = rt::blocking("protobuf", move || envelopes.list(&meta, &objects)).await;
-            let made = made.unwrap_or_else(|_| Err(Status::internal("a list was not written to its end")))?;
+            let made = made.unwrap_or_else(|_| Err(Status::internal("encoding of the list was interrupted")))?;
             Ok(Response::protobuf(200, made))
         }
         ResponseFormat::Table => object::table(call, meta, &objects),
@@ -72,7 +72,7 @@ pub async fn answered(call: &ResourceRequest, meta: Value, objects: Vec<Arc<Obje
     }
 }
 
-/// The objects that `selection` takes of `view`, in the order of lists.
+/// The selected objects of `view`, ordered by namespace and name.
 pub fn selected<'a>(
     call: &ResourceRequest,
     view: &'a View,
@@ -107,7 +107,7 @@ pub(crate) async fn page(call: &ResourceRequest, options: &ListOptions, selectio
         },
     };
     let after = token.as_ref().map(|token| (token.namespace.as_str(), token.name.as_str()));
-    // From "any" revision a limit is ignored, as kube-apiserver does from its cache.
+    // With `resourceVersion=0` the limit is ignored, as by kube-apiserver's watch cache.
     let limit = if token.is_none() && options.freshness == ResourceVersionMatch::Any { None } else { options.limit };
     let showing = Showing::of(call, &view);
     let Some(limit) = limit else {
@@ -117,7 +117,7 @@ pub(crate) async fn page(call: &ResourceRequest, options: &ListOptions, selectio
     };
     let mut objects = Vec::with_capacity(limit.min(1_024));
     let mut more = false;
-    // By a field index the order is the same (its last part is the place), so a page may be cut anywhere.
+    // The field index is also ordered by namespace and name, so a page may end anywhere.
     for object in selected(call, &view, selection, after) {
         if objects.len() == limit {
             more = true;
@@ -143,10 +143,10 @@ pub(crate) async fn page(call: &ResourceRequest, options: &ListOptions, selectio
     Ok(page)
 }
 
-/// Where the next page begins, and of which revision.
+/// The position and revision of the next page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Token {
-    /// `None`: go on from the present; the list is then not of one revision ("inconsistent").
+    /// `None`: continue at the current revision, which makes the list inconsistent.
     revision: Option<Revision>,
     namespace: String,
     name: String,
@@ -168,19 +168,19 @@ impl Token {
         let bad = |why: &str| Status::bad_request(format!("invalid continue token: continue key is not valid: {why}"));
         let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).map_err(|why| bad(&why.to_string()))?;
         let token: Value = serde_json::from_slice(&bytes).map_err(|why| bad(&why.to_string()))?;
-        let mut start = token["start"].as_str().ok_or_else(|| bad("it names no start"))?.split('\u{0}');
-        let (namespace, name) = start.next().zip(start.next()).ok_or_else(|| bad("its start is no key"))?;
+        let mut start = token["start"].as_str().ok_or_else(|| bad("the start key is missing"))?.split('\u{0}');
+        let (namespace, name) = start.next().zip(start.next()).ok_or_else(|| bad("the start key is malformed"))?;
         let number = |member: &str| token[member].as_u64();
         let revision = match token["rv"].as_i64() {
             Some(-1) => None,
-            _ => Some(Revision(number("rv").ok_or_else(|| bad("it names no revision"))?)),
+            _ => Some(Revision(number("rv").ok_or_else(|| bad("the revision is missing"))?)),
         };
         let given = number("n").and_then(|n| usize::try_from(n).ok()).unwrap_or(0);
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
         Ok(Self { revision, namespace, name, issued: number("t").unwrap_or(0), given })
     }
 
-    /// History is kept far longer than a client may page through it: a client that stops for minutes should see the present.
+    /// Tokens expire long before history does, so that a client that pauses for minutes sees current data.
     async fn view(&self, call: &ResourceRequest) -> Result<Arc<View>, Status> {
         let revision = self.revision.filter(|_| !injected(Bug::PagesFromPresent));
         let Some(revision) = revision else { return consistency::newest(&call.room).await };
@@ -198,7 +198,7 @@ impl Token {
     }
 }
 
-/// `{"kind":…List,…,"items":[` and the objects' bytes, in chunks made as they are written.
+/// Concatenates the objects' bytes into a JSON list. A large list is streamed in chunks.
 fn joined(call: &ResourceRequest, meta: &Value, objects: Vec<Arc<Object>>) -> Response {
     let kind = Value::from(&*call.kind.list_kind);
     let mut head = format!(

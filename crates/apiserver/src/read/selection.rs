@@ -1,5 +1,5 @@
-//! Which objects a list or watch is about: label and field selectors, answered from the facet without decoding anything but what is
-//! selected by fields of a custom kind.
+//! Applies the label and field selectors of a list or watch. They are evaluated on the facet; only selectable fields of
+//! custom kinds require decoding the object.
 use crate::encoding::object::VersionEncoder;
 use crate::request::options::ListOptions;
 use crate::request::resource::ResourceRequest;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::watch::WatchFilter;
 
-/// What an object must have to be selected.
+/// The conditions that a selected object meets.
 #[derive(Clone)]
 pub struct Selection {
     namespace: Option<Arc<str>>,
@@ -21,7 +21,7 @@ pub struct Selection {
     all: bool,
 }
 
-/// Fields of a custom kind, as the version shows them that is asked for.
+/// Selector terms on fields of a custom kind, evaluated in the requested version.
 #[derive(Clone)]
 struct Own {
     version: VersionEncoder,
@@ -52,7 +52,7 @@ impl Selection {
         let mut known: Vec<&str> = named.iter().map(|(path, _)| *path).collect();
         known.extend(call.kind.selectable.iter().map(|path| &**path));
         if call.kind.custom() {
-            // Named, so that what it does not know is told in the words for kinds that know some.
+            // With a non-empty list, an unknown field gets the message that Kubernetes uses for custom kinds.
             known.push("metadata.name");
         }
         let mut fields = FieldSelector::parse(&options.fields, &known)?;
@@ -75,7 +75,7 @@ impl Selection {
         Ok(Self { namespace, name, labels, fields, own, all })
     }
 
-    /// Whether everything of the collection is selected.
+    /// Whether the whole collection is selected.
     #[must_use]
     pub fn is_all(&self) -> bool {
         self.all
@@ -86,13 +86,13 @@ impl Selection {
         self.namespace.as_deref()
     }
 
-    /// The one name that can match, if there is but one.
+    /// The object name, if the selection requires one.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
     }
 
-    /// The node that pods are asked of, which an index answers.
+    /// The required `spec.nodeName`, which is indexed.
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         self.fields.exact("spec.nodeName")
@@ -109,7 +109,7 @@ impl Selection {
                 && self.own.as_ref().is_none_or(|own| own.matches(object)))
     }
 
-    /// What the store must tell a watcher of it.
+    /// The part of the selection that the store applies to a watch.
     #[must_use]
     pub fn interest(&self, resource: &str) -> WatchFilter {
         WatchFilter {

@@ -1,5 +1,7 @@
-//! Watch: what happens to the selected objects, from any revision that is kept. A watcher is a cursor; its frames are the
-//! objects' own bytes, coalesced into one write; over a WebSocket each is a message. It holds back nothing and remembers nothing.
+//! Watch: streams changes to the selected objects from any retained revision.
+//!
+//! A watcher is a cursor into the store's events and has no queue of its own. Events that are ready are sent in one
+//! write, or as one WebSocket message each.
 mod chunk;
 mod definition;
 pub mod encoded_events;
@@ -34,7 +36,7 @@ use store::watch::{Batch, RevisionTooOld};
 use tokio_tungstenite::tungstenite::Message;
 
 /// # Errors
-/// As `query::list_options` and `Selection::new`; a revision that is gone is told in the stream, as in Kubernetes.
+/// As `Selection::new` and `consistency::view`. An expired revision is reported as an ERROR event, as in Kubernetes.
 pub async fn watch(call: ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
     let selection = Selection::new(&call, options)?;
     let writer = Writer::of(&call)?;
@@ -65,20 +67,20 @@ pub async fn watch(call: ResourceRequest, options: &ListOptions) -> Result<Respo
         room,
         ticket,
     };
-    // `unfold` moves its state several times for each piece: a box is cheap to move.
+    // `unfold` moves its state several times per chunk, and a box is cheap to move.
     let pieces: Pieces = Box::pin(futures::stream::unfold(Box::new(stream), |mut stream| async move {
         let piece = stream.next().await?;
         Some((piece, stream))
     }));
     if let Some(handshake) = handshake {
-        // No subprotocol says anything of watches: the client's own is repeated, as in Kubernetes.
+        // Watches define no subprotocol. Echo the client's, as Kubernetes does.
         let messages = pieces.flat_map(move |piece| futures::stream::iter(messages(piece, protobuf)));
         return Ok(handshake.answer(handshake.first(), websocket::sends(messages.boxed())));
     }
     Ok(Response::new(200, if protobuf { PROTOBUF_WATCH } else { JSON }, Content::Pieces(pieces)))
 }
 
-/// The frames of a piece, each a message: a line of JSON as text, or protobuf without its length.
+/// Splits a chunk into WebSocket messages: JSON lines as text, protobuf frames without their length prefix.
 fn messages(mut piece: Bytes, protobuf: bool) -> Vec<Message> {
     let mut messages = Vec::new();
     while !piece.is_empty() {
@@ -90,7 +92,7 @@ fn messages(mut piece: Bytes, protobuf: bool) -> Vec<Message> {
         }
         let end = piece.iter().position(|byte| *byte == b'\n').map_or(piece.len(), |at| at + 1);
         let line = piece.split_to(end);
-        // What is written is text; should it not be, its bytes go as they are.
+        // JSON is always UTF-8; binary is only a fallback.
         messages.push(match tokio_tungstenite::tungstenite::Utf8Bytes::try_from(line.clone()) {
             Ok(text) => Message::Text(text),
             Err(_) => Message::Binary(line),
@@ -99,12 +101,12 @@ fn messages(mut piece: Bytes, protobuf: bool) -> Vec<Message> {
     messages
 }
 
-/// What happens after the initial state.
+/// The source of events after the initial state.
 enum Source {
     Live(Box<Watch>),
-    /// The watch cannot begin there.
+    /// The start revision is too old.
     Gone(RevisionTooOld),
-    /// Nothing: the watch is about the past, which this revision ends.
+    /// A watch under `/asof/` has no events after this revision.
     Past(Revision),
 }
 
@@ -128,7 +130,8 @@ impl Source {
     }
 }
 
-/// The events after `from`, and when the watched namespace was created if the caller may not see one that had its name before.
+/// The events after `from`. Also returns the namespace's creation time if the user may not see an earlier namespace of
+/// that name.
 async fn source(
     call: &ResourceRequest,
     selection: &Selection,
@@ -168,8 +171,8 @@ async fn start(
     Ok((Some(objects.collect::<Result<_, _>>()?), view.revision()))
 }
 
-/// When a quiet watch is looked at next: for its end, and for bookmarks every minute and shortly before its end, so that whoever
-/// watches again can go on from there.
+/// When an idle watch wakes next: at its timeout, or for a bookmark. Bookmarks are sent every minute and shortly before
+/// the timeout, so that the client can resume there.
 fn next_look(ends: rt::Instant, bookmarks: bool) -> rt::Instant {
     let left = ends.since(rt::now());
     if !bookmarks || left <= BOOKMARK_BEFORE_END {
@@ -180,20 +183,21 @@ fn next_look(ends: rt::Instant, bookmarks: bool) -> rt::Instant {
 
 struct Stream {
     initial: std::vec::IntoIter<Arc<Object>>,
-    /// The end of the present state is still to be marked.
+    /// The bookmark that ends the initial events has yet to be sent.
     marked: bool,
     from: Revision,
     source: Source,
-    /// When the namespace was created; an older object belonged to another one of that name, which the caller may not see.
+    /// Creation time of the namespace. Older objects belong to an earlier namespace of that name, which the user may
+    /// not see.
     namespace: Option<Millis>,
     selection: Selection,
     writer: Writer,
     bookmarks: bool,
     ends: rt::Instant,
-    /// What wakes the watch besides events. In this set they are polled only when they fire, not after every event.
+    /// Wake-ups other than events. In this set they are polled only when they fire, not after every event.
     alarms: FuturesUnordered<BoxFuture<'static, Woken>>,
     waiting: std::vec::IntoIter<Arc<WatchEvent>>,
-    /// The revision at which the kind ended: what happened until then is still told.
+    /// The revision at which the kind's definition changed. Events up to it are still sent.
     last: Option<Revision>,
     over: bool,
     room: Arc<ServerState>,
@@ -203,7 +207,7 @@ struct Stream {
 
 enum Woken {
     Batch(Result<Batch, RevisionTooOld>),
-    /// The kind ended at this revision.
+    /// The kind's definition was changed or deleted at this revision.
     Ended(Revision),
     Timer,
     Stopped,
@@ -238,7 +242,7 @@ impl Stream {
             }
             match self.wake().await {
                 Woken::Stopped => {
-                    // Whoever goes on at another member knows from where.
+                    // A last bookmark lets the client resume on another member.
                     self.over = true;
                     return self.bookmark(piece);
                 }
@@ -260,7 +264,7 @@ impl Stream {
         }
     }
 
-    /// How far it has come, for a client that wants to know; `None` for one that does not.
+    /// Appends a bookmark; `None` if the client does not allow bookmarks.
     fn bookmark(&self, mut piece: Piece) -> Option<Bytes> {
         let cursor = self.source.cursor().filter(|_| self.bookmarks)?;
         self.writer.bookmark(piece.buffer(), cursor, false);
@@ -278,7 +282,7 @@ impl Stream {
     fn write_waiting(&mut self, piece: &mut Piece) {
         for event in self.waiting.by_ref() {
             if self.namespace.is_some_and(|created| event.object.created < created) {
-                // The client lists anew and sees the namespace as it is.
+                // Make the client relist, so that it sees only the current namespace.
                 self.over = true;
                 return self.writer.error(piece.buffer(), &gone(RevisionTooOld { oldest: event.revision }));
             }
@@ -291,7 +295,7 @@ impl Stream {
                     piece.add(self.writer.event("MODIFIED", &event.object));
                 }
                 EventType::Modified if now => piece.add(self.writer.event("ADDED", &event.object)),
-                // It is selected no more: for this watcher it went away, as it was, at this revision.
+                // The object no longer matches: send its previous state as DELETED at this revision.
                 EventType::Modified => {
                     if let Some(before) = before() {
                         piece.add(self.writer.event("DELETED", &before.at(event.revision)));
@@ -305,7 +309,7 @@ impl Stream {
         }
     }
 
-    /// More of what happened up to `last`; `None` if that was all.
+    /// The next events up to `last`; `None` if there are no more.
     async fn rest(&mut self, last: Revision) -> Option<Vec<Arc<WatchEvent>>> {
         let Source::Live(watch) = &mut self.source else { return None };
         let batch = if watch.in_memory() {
@@ -337,7 +341,7 @@ fn ended(mut definition: Definition) -> BoxFuture<'static, Woken> {
     async move { Woken::Ended(definition.end().await) }.boxed()
 }
 
-/// What ends a watch whose revision is no longer kept, or not for this client.
+/// 410 for a revision that is not retained, or that the user may not read.
 fn gone(behind: RevisionTooOld) -> Status {
     Status::new(
         410,

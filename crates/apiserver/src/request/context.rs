@@ -1,5 +1,5 @@
-//! What is known of a request on its way through the server: who, from where, what for, and which rule let it pass. Audit, metrics
-//! and the log's entries are written from it. It decides nothing.
+//! The facts that the filters collect about a request: user, source address, verb, target and the authorizing rule.
+//! Audit events, metrics and the notes of commands are built from them.
 use crate::authorization::attributes;
 use crate::http::request::Request;
 use crate::identity::{MASTERS, User};
@@ -14,22 +14,22 @@ use serde_json::json;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The header that names a request in the audit stream; a client may bring its own.
+/// Identifies a request in the audit log. A client may supply its own id.
 pub const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
-/// Where a request came from and why it was allowed: what the log remembers beside its author.
+/// The source and authorization of a request, recorded in the log with each write.
 #[derive(Clone, Debug)]
 pub struct RequestOrigin {
     pub audit_id: Arc<str>,
     pub from: Option<IpAddr>,
-    /// Which rule allowed it.
+    /// The rule that allowed the request.
     pub rule: Arc<str>,
-    /// Who asked in the name of the author.
+    /// The authenticated user, if the request uses impersonation.
     pub stand_in: Option<Box<str>>,
 }
 
 impl RequestOrigin {
-    /// The note of a command: `{"audit": id, "by": who stood in, "from": address, "rule": which rule allowed it}`.
+    /// The note of a command: `{"audit": id, "by": impersonator, "from": address, "rule": authorizing rule}`.
     #[must_use]
     pub fn note(&self) -> Box<str> {
         let mut note = json!({"audit": &*self.audit_id, "rule": &*self.rule});
@@ -43,7 +43,7 @@ impl RequestOrigin {
     }
 }
 
-/// One request, told as it goes.
+/// Filled in as the request passes through the filters.
 pub struct RequestContext {
     pub audit_id: Arc<str>,
     pub uri: Uri,
@@ -54,13 +54,12 @@ pub struct RequestContext {
     /// Milliseconds since the epoch.
     pub received: u64,
     pub began: rt::Instant,
-    /// Who proved who they are; nobody yet.
+    /// The authenticated user; `None` before authentication.
     pub user: Option<User>,
-    /// In whose name they act, if not in their own.
     pub acts_as: Option<User>,
     pub verb: &'static str,
     pub target: Option<Arc<RequestInfo>>,
-    /// The kind at the target is served: its names may be told in metrics.
+    /// The target's kind is served, so its names may be used as metric labels.
     pub known: bool,
     pub rule: Option<Arc<str>>,
     pub dry_run: bool,
@@ -89,7 +88,7 @@ impl RequestContext {
         }
     }
 
-    /// The path and query that were asked; over HTTP/2 a request comes with its host, which is none of them.
+    /// The path and query, without the scheme and host that HTTP/2 URIs include.
     #[must_use]
     pub fn uri(&self) -> &str {
         self.uri.path_and_query().map_or("", |uri| uri.as_str())
@@ -100,13 +99,12 @@ impl RequestContext {
         self.content_type.as_ref().and_then(|media| media.to_str().ok())
     }
 
-    /// Whose permissions count.
+    /// The user whose permissions apply.
     #[must_use]
     pub fn actor(&self) -> Option<&User> {
         self.acts_as.as_ref().or(self.user.as_ref())
     }
 
-    /// What the log remembers of it.
     #[must_use]
     pub fn origin(&self) -> RequestOrigin {
         RequestOrigin {
@@ -117,17 +115,17 @@ impl RequestContext {
         }
     }
 
-    /// Which rule let it pass, in words; of those that are no roles and bindings too.
+    /// Describes the authorizing rule, including the authorizers that give no reason.
     fn allowed(&self) -> Arc<str> {
         match (&self.rule, self.actor()) {
             (Some(rule), _) if !rule.is_empty() => rule.clone(),
             (Some(_), Some(user)) if user.in_group(MASTERS) => "a member of system:masters".into(),
-            (Some(_), _) => "a node and what its pods need".into(),
+            (Some(_), _) => "allowed by the Node authorizer".into(),
             (None, _) => "".into(),
         }
     }
 
-    /// What a rule of the audit policy looks at.
+    /// The attributes that audit policy rules match.
     #[must_use]
     pub fn facts(&self) -> Facts<'_> {
         let (user, groups) = self.actor().map_or(("", &[][..]), |user| (&*user.name, &user.groups[..]));
@@ -140,7 +138,7 @@ impl RequestContext {
         Facts { user, groups, attempt }
     }
 
-    /// Whether it lasts as long as the client wants: it takes no place among the requests in flight.
+    /// Whether this is a watch or a stream. These have no timeout and do not count as in flight.
     #[must_use]
     pub fn long_running(&self) -> bool {
         let stream = |target: &Arc<RequestInfo>| {
@@ -149,7 +147,6 @@ impl RequestContext {
         self.verb == "watch" || self.target.as_ref().is_some_and(stream)
     }
 
-    /// Whether it may change anything.
     #[must_use]
     pub fn mutating(&self) -> bool {
         !matches!(self.verb, "get" | "list" | "watch")

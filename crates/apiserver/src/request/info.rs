@@ -1,10 +1,10 @@
-//! The grammar of paths: Kubernetes' request info (KEP-less; apiserver/pkg/endpoints/request), and `/asof/` before it.
-//! It knows no kinds: whether a resource exists is for others to say.
+//! Parses request paths (Kubernetes' `endpoints/request/requestinfo.go`) and the `/asof/` prefix. It does not check
+//! that a resource exists.
 use api::as_of::Moment;
 use api::status::Status;
 use hyper::Method;
 
-/// Where a path leads.
+/// A parsed path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
     /// `/api`, `/apis`.
@@ -25,25 +25,25 @@ pub enum Route {
     Other(String),
 }
 
-/// An object, a collection, or something of an object.
+/// The path of a collection, an object or a subresource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestInfo {
     pub group: String,
     pub version: String,
     pub resource: String,
-    /// Empty: all of them, or the resource has none.
+    /// Empty: all namespaces, or a cluster-scoped resource.
     pub namespace: String,
     /// Empty: the collection.
     pub name: String,
     /// `status`, `log`; empty: the object itself.
     pub subresource: String,
-    /// What follows a subresource, with its slash: the path of a proxy.
+    /// The path after the `proxy` subresource, with its leading slash.
     pub rest: String,
     /// The old `/watch/` prefix.
     pub watch_prefix: bool,
 }
 
-/// Reads a path; `None` if it is no path we could ever serve (bad escapes, too deep).
+/// Returns `None` for a malformed path (invalid escapes, too many segments).
 #[must_use]
 pub fn parse(path: &str) -> Option<Route> {
     let trimmed = path.trim_end_matches('/');
@@ -89,14 +89,14 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
         target.rest.push_str(&part);
     }
     if target.resource == "namespaces" && target.group.is_empty() {
-        // The attributes of a namespace name it as its own namespace, as in Kubernetes.
+        // Namespaces are cluster-scoped.
         target.namespace.clear();
     }
     let empty = target.resource.is_empty() || (target.name.is_empty() && !target.subresource.is_empty());
     (!empty && (target.rest.is_empty() || target.subresource == "proxy")).then_some(target)
 }
 
-/// The path that led to `target`, cut behind its subresource: what leads there, and what follows, both as they were written.
+/// Splits the raw `path` of `target` after the subresource, without decoding it.
 #[must_use]
 pub fn cut<'a>(path: &'a str, target: &RequestInfo) -> (&'a str, &'a str) {
     let version = if target.group.is_empty() { 2 } else { 3 };
@@ -105,10 +105,10 @@ pub fn cut<'a>(path: &'a str, target: &RequestInfo) -> (&'a str, &'a str) {
     path.split_at(path.match_indices('/').nth(slashes).map_or(path.len(), |(at, _)| at))
 }
 
-/// Takes `/asof/<moment>` off a path. `Err`: the moment is not one.
+/// Splits `/asof/<moment>` off a path.
 ///
 /// # Errors
-/// With what stood where a moment should.
+/// The text of the moment, if it is invalid.
 pub fn as_of(path: &str) -> Result<(Option<Moment>, &str), String> {
     let Some(rest) = path.strip_prefix("/asof/") else { return Ok((None, path)) };
     let (first, path) = match rest.split_once('/') {
@@ -119,11 +119,10 @@ pub fn as_of(path: &str) -> Result<(Option<Moment>, &str), String> {
     Ok((Some(Moment::parse(&text).ok_or_else(|| text.clone())?), path))
 }
 
-/// 400 for a text that is no moment.
 #[must_use]
 pub fn no_moment(text: &str) -> Status {
     let example = "/asof/1200, /asof/2026-11-22T09:00:00Z or /asof/-15m";
-    Status::bad_request(format!("{text:?} is no moment; write a revision, an RFC 3339 time or an age: {example}"))
+    Status::bad_request(format!("invalid moment {text:?}; use a revision, an RFC 3339 time or an age: {example}"))
 }
 
 /// Percent-decoding; in a query `+` is a space.
@@ -147,7 +146,7 @@ pub fn unescape(text: &str, query: bool) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// The verb that permissions speak of.
+/// The Kubernetes verb of a request; empty for an unknown method.
 #[must_use]
 pub fn verb(method: &Method, target: &RequestInfo, watch: bool) -> &'static str {
     match *method {

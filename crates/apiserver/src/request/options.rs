@@ -1,5 +1,5 @@
-//! The parameters of a request: Kubernetes' Get-, List-, Create-, Update-, Patch- and DeleteOptions, read and checked.
-//! A parameter that would change the meaning and cannot be read is refused, never ignored.
+//! Parses and validates query parameters: Kubernetes' Get-, List-, Create-, Update-, Patch- and DeleteOptions. An
+//! invalid value that would change the request's meaning is rejected, never ignored.
 use crate::limits::QUERY_PARAMETERS_MAX;
 use crate::request::info::unescape;
 use api::format::go;
@@ -55,10 +55,10 @@ impl Parameters {
         self.all(name).next().is_some_and(|value| !matches!(value.to_ascii_lowercase().as_str(), "0" | "false"))
     }
 
-    /// A whole number of any sign: one that is there is not empty.
+    /// Parses a signed integer. An empty value is invalid.
     ///
     /// # Errors
-    /// 400 in the words of Go's `strconv`.
+    /// 400 with the message of Go's `strconv`.
     pub fn signed(&self, name: &str) -> Result<Option<i64>, Status> {
         self.all(name).next().map(whole).transpose()
     }
@@ -73,14 +73,14 @@ fn whole(text: &str) -> Result<i64, Status> {
     })
 }
 
-/// How far a write goes, and what is said of unknown fields.
+/// The options of create, update and patch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteOptions {
     pub dry_run: bool,
     pub validation: FieldValidation,
     pub manager: String,
     pub force: bool,
-    /// Server-side apply: who owns what is settled by it, not noted afterwards.
+    /// Server-side apply, which computes the managed fields itself.
     pub applies: bool,
 }
 
@@ -92,10 +92,10 @@ pub enum FieldValidation {
     Strict,
 }
 
-/// Options of `kind` (`CreateOptions`, `UpdateOptions`, `PatchOptions`).
+/// Parses the options of `kind` (`CreateOptions`, `UpdateOptions`, `PatchOptions`).
 ///
 /// # Errors
-/// 422 as Kubernetes words it.
+/// 422 with Kubernetes' message.
 pub fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptions, Status> {
     let dry_run = dry_run(kind, query.all("dryRun"))?;
     let validation = match query.get("fieldValidation").unwrap_or_default() {
@@ -133,7 +133,7 @@ fn dry_run<'a>(kind: &str, values: impl Iterator<Item = &'a str>) -> Result<bool
     Ok(asked)
 }
 
-/// What becomes of the objects that the deleted one owns.
+/// What happens to the dependents of a deleted object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeletionPropagation {
     Background,
@@ -148,15 +148,15 @@ pub struct DeleteOptions {
     pub propagation: Option<DeletionPropagation>,
     pub uid: Option<String>,
     pub revision: Option<String>,
-    /// What does not go at once is answered with 202: who says `orphanDependents=false` waits for the rest.
+    /// Respond with 202 if the object is not removed immediately. Set by `orphanDependents=false`.
     pub accepts: bool,
 }
 
-/// From the body if there is one, else from the query, as in Kubernetes; `dryRun` from both. The body's types are checked
-/// (`body::other`).
+/// Reads the options from the body if there is one, or else from the query, as in Kubernetes; `dryRun` from both.
+/// `decode::message` has checked the body's types.
 ///
 /// # Errors
-/// 400 for values of the wrong type, 422 for values out of range or that contradict each other.
+/// 400 for values of the wrong type, 422 for unsupported or conflicting values.
 pub fn delete_options(query: &Parameters, body: Option<&Value>) -> Result<DeleteOptions, Status> {
     const KIND: &str = "DeleteOptions";
     let text = |value: &Value| value.as_str().map(str::to_owned);
@@ -213,9 +213,9 @@ pub fn delete_options(query: &Parameters, body: Option<&Value>) -> Result<Delete
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResourceVersionMatch {
-    /// It holds every write acknowledged before the call.
+    /// Linearizable: includes every write acknowledged before the request.
     Newest,
-    /// Whatever this member has.
+    /// This member's current view, which may be stale.
     Any,
     NotBefore(Revision),
     Exactly(Revision),
@@ -236,11 +236,11 @@ pub struct ListOptions {
 }
 
 /// # Errors
-/// 400 or 422 as Kubernetes words them.
+/// 400 or 422 with Kubernetes' message.
 pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOptions, Status> {
     const KIND: &str = "ListOptions";
     let forbid = |field: &str, why: String| invalid(KIND, field, "FieldValueForbidden", &format!("Forbidden: {why}"));
-    // One that is negative is none.
+    // A negative limit means no limit.
     let limit = query.signed("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
     let watch = watch_prefix || query.flag("watch");
     let version = query.get("resourceVersion");
@@ -302,7 +302,7 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
         watch,
         bookmarks: query.flag("allowWatchBookmarks"),
         initial_events,
-        // None at all is what Kubernetes takes a zero for; what is negative is over at once.
+        // As in Kubernetes, zero means the default and a negative timeout expires immediately.
         timeout_seconds: query
             .signed("timeoutSeconds")?
             .filter(|seconds| *seconds != 0)
@@ -312,15 +312,15 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
     })
 }
 
-/// A resourceVersion as a client sends it.
+/// Parses a resourceVersion.
 ///
 /// # Errors
-/// 500 if it is no decimal number, as Kubernetes answers.
+/// 500 if it is not a decimal number.
 pub fn revision(text: &str) -> Result<Revision, Status> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let why = if digits { "value out of range" } else { "invalid syntax" };
     let message = format!("resourceVersion: Invalid value: {text:?}: strconv.ParseUint: parsing {text:?}: {why}");
-    // Kubernetes takes it for its own mistake.
+    // Kubernetes also reports this as a server error.
     text.parse().map(Revision).map_err(|_| Status::new(500, "", message))
 }
 

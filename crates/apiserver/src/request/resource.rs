@@ -1,4 +1,4 @@
-//! One request for one kind, read as far as all verbs need it.
+//! An authorized request for a resource whose kind is known: the input of every handler.
 use crate::encoding::negotiation::ResponseFormat;
 use crate::http::request::Request;
 use crate::identity::User;
@@ -20,14 +20,14 @@ pub struct ResourceRequest {
     pub kind: Arc<Kind>,
     pub query: Parameters,
     pub form: ResponseFormat,
-    /// The past that is asked for; nothing may then be written.
+    /// The view selected by `/asof/`. Such a request is read-only.
     pub past: Option<Arc<View>>,
-    /// Whence, and by which rule: what the log remembers.
+    /// Recorded in the log with each write.
     pub origin: RequestOrigin,
 }
 
 impl ResourceRequest {
-    /// Where the target is stored, under `name`.
+    /// The storage key of `name` in the request's resource and namespace.
     #[must_use]
     pub fn key(&self, name: &str) -> Key {
         Key::new(&self.kind.resource, &self.target.namespace, name)
@@ -38,7 +38,7 @@ impl ResourceRequest {
         self.request.agent()
     }
 
-    /// The writer's name for managed fields: as asked, else the first word of the user agent.
+    /// The field manager: the given name, or else the product name in the user agent.
     #[must_use]
     pub fn manager<'a>(&'a self, asked: &'a str) -> &'a str {
         match (asked, self.agent().split('/').next()) {
@@ -59,17 +59,17 @@ impl ResourceRequest {
     }
 }
 
-/// What a writer is told that lost a race.
+/// Kubernetes' message for a write conflict.
 pub const MODIFIED: &str =
     "the object has been modified; please apply your changes to the latest version and try again";
 
-/// 405 as Kubernetes words it.
+/// Kubernetes' 405.
 #[must_use]
 pub fn not_allowed() -> Status {
     Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource").detailed()
 }
 
-/// 404 for a resource that no kind has.
+/// Kubernetes' 404 for an unknown resource.
 #[must_use]
 pub fn no_resource() -> Status {
     Status::new(404, "NotFound", "the server could not find the requested resource").detailed()

@@ -1,4 +1,4 @@
-//! Exec and attach: what is asked of which container. How it is then carried, `channels` (WebSocket) and `remote` (SPDY) know.
+//! Parses and validates exec and attach requests. `exec_websocket` and `exec_spdy` carry the streams.
 use super::pod_target::{container, pod};
 use crate::request::resource::ResourceRequest;
 use crate::streams::nodes::What;
@@ -7,7 +7,7 @@ use api::status::Status;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What is asked.
+/// A validated exec or attach request.
 pub(super) struct Asked {
     pub(super) object: Arc<Object>,
     pub(super) pod: Value,
@@ -18,10 +18,8 @@ pub(super) struct Asked {
     pub(super) tty: bool,
 }
 
-/// Reads a request.
-///
 /// # Errors
-/// 400 and 404 for what cannot be done.
+/// 404 if the pod does not exist, 400 for invalid options or a completed pod.
 pub(super) async fn asked(call: &ResourceRequest) -> Result<Asked, Status> {
     let (object, pod) = pod(call).await?;
     let query = &call.query;
@@ -32,7 +30,7 @@ pub(super) async fn asked(call: &ResourceRequest) -> Result<Asked, Status> {
         )));
     }
     let (stdin, tty) = (query.flag("stdin"), query.flag("tty"));
-    // A terminal has one output; Kubernetes passes over the other.
+    // A terminal has a single output, so Kubernetes ignores `stderr`.
     let (stdout, stderr) = (query.flag("stdout"), query.flag("stderr") && !tty);
     if !stdin && !stdout && !stderr {
         return Err(Status::bad_request("you must specify at least 1 of stdin, stdout, stderr"));

@@ -1,5 +1,5 @@
-//! Exec and attach over SPDY/3.1: a stream for each of error, stdin, stdout, stderr and resize, as Go's remotecommand opens them.
-//! It starts no command twice and waits for no stream that was not asked for.
+//! Exec and attach over SPDY/3.1, with one stream each for error, stdin, stdout, stderr and resize (client-go's
+//! `remotecommand`).
 use super::exec::Asked;
 use super::node_frames::{END, Frames, RESIZE, STDERR, STDIN, STDOUT, Said, last_words, tell};
 use super::pod_target::open;
@@ -19,14 +19,16 @@ use std::collections::BTreeMap;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
 const SPDY: &str = "SPDY/3.1";
-/// The oldest is what a client speaks that does not say.
+/// The version of a client that names none.
 const OLDEST: &str = "channel.k8s.io";
 const VERSIONS: [&str; 5] =
     ["v5.channel.k8s.io", "v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", OLDEST];
 const ACCEPTED: &str = "x-accepted-stream-protocol-versions";
 
+/// Responds with a plain-text 403 if no offered version is supported.
+///
 /// # Errors
-/// 400 for what is no upgrade, 403 (a response) for versions that are not spoken, and what the node refuses with.
+/// 400 if the request is not an upgrade, or the node's error.
 pub(super) async fn remote(call: &ResourceRequest, asked: Asked) -> Result<Response, Status> {
     let request = &call.request;
     let names = |header: HeaderName, word: &str| {
@@ -67,7 +69,7 @@ fn offered(request: &Request) -> Vec<&str> {
     values.flat_map(|value| value.split(',')).map(str::trim).filter(|version| !version.is_empty()).collect()
 }
 
-/// The first of the client's versions that we speak; `Some(None)` if it names none, `None` if we speak none of them.
+/// The first offered version that is supported. `Some(None)` if the client offers none, `None` if none is supported.
 fn version(request: &Request) -> Option<Option<&'static str>> {
     let offered = offered(request);
     if offered.is_empty() {
@@ -107,7 +109,7 @@ impl Role {
     }
 }
 
-/// The streams that the client opens before anything is told to it.
+/// The streams that the client must open before it gets any output.
 fn wanted(asked: &Asked, version: &str) -> Vec<Role> {
     let resizes = asked.tty && ["v5.", "v4.", "v3."].iter().any(|new| version.starts_with(new));
     let all = [
@@ -125,7 +127,7 @@ struct Streams {
     wanted: Vec<Role>,
     stdin: bool,
     numbers: BTreeMap<Role, u32>,
-    /// The beginning of a window's size, whose rest is still to come.
+    /// An incomplete resize message.
     size: Vec<u8>,
 }
 
@@ -159,14 +161,14 @@ impl Streams {
                     tell(node, RESIZE, &size).await?;
                 }
             }
-            // Nothing is said on the others; that the client has ended its half of them is as it should be.
+            // The client sends no data on the other streams, and may half-close them.
             _ => {}
         }
         Ok(())
     }
 }
 
-/// The whole sizes (`{"Width": 80, "Height": 24}`) among what has come; they follow each other without a mark.
+/// Extracts the complete resize messages (`{"Width": 80, "Height": 24}`). They have no delimiter.
 fn sizes(waiting: &mut Vec<u8>, bytes: &[u8]) -> Vec<Vec<u8>> {
     waiting.extend_from_slice(bytes);
     let mut whole = Vec::new();
@@ -193,21 +195,22 @@ struct Client {
 }
 
 impl Client {
-    /// The next frame; `None` if the client is gone or speaks no SPDY.
+    /// The next frame; `None` if the client disconnected or sent invalid data.
     async fn frame(&mut self) -> Option<Frame> {
         loop {
             match self.reader.next() {
                 Ok(Some(frame)) => return Some(frame),
                 Ok(None) => self.reader.push(&self.incoming.next().await?),
                 Err(why) => {
-                    tracing::debug!(why = why.0, "an exec sent what is no SPDY");
+                    tracing::debug!(why = why.0, "invalid SPDY frame; no longer reading from the exec client");
                     return None;
                 }
             }
         }
     }
 
-    /// Hears the client until it is gone or, with `opening`, until its streams are open. Whether it is still there.
+    /// Handles client frames until the client disconnects or, with `opening`, until its streams are open. Returns
+    /// whether it is still connected.
     async fn hear(&mut self, streams: &mut Streams, node: &mut (impl AsyncWrite + Unpin), opening: bool) -> bool {
         while !(opening && streams.complete()) {
             let Some(frame) = self.frame().await else { return false };
@@ -246,27 +249,27 @@ async fn serve(client: Box<dyn Duplex>, node: Box<dyn Duplex>, mut streams: Stre
     let (from_node, mut to_node) = tokio::io::split(node);
     let opened = rt::timeout(STREAMS_WAIT_MAX, client.hear(&mut streams, &mut to_node, true)).await;
     if opened != Some(true) {
-        return tracing::debug!("an exec did not open the streams it had asked for");
+        return tracing::debug!("the exec client did not open its streams; closing the session");
     }
     let numbers = streams.numbers.clone();
     let inward = async {
         client.hear(&mut streams, &mut to_node, false).await;
-        // Nothing more will come: the node closes the container's stdin.
+        // This makes the node close the container's stdin.
         let _ = to_node.shutdown().await;
     };
     let outward = tell_all(Frames::new(from_node), &numbers, &told, json);
-    // The command's end ends the stream; the client's end leaves the command to finish what it writes.
+    // The session ends when the command exits. If the client's input ends first, keep sending output.
     match select(std::pin::pin!(outward), std::pin::pin!(inward)).await {
         Either::Left(_) => {}
         Either::Right(((), outward)) => outward.await,
     }
-    // What the client still says is read before the connection is closed: unread, it would cost it the end of what it was told.
+    // Drain the input before closing. Unread data would cause a reset, and the client could lose the last output.
     let Client { mut incoming, outgoing, .. } = client;
     drop((outgoing, told));
     rt::timeout(STREAMS_LINGER, async move { while incoming.next().await.is_some() {} }).await;
 }
 
-/// Tells the client all that the node says, and how it ended.
+/// Sends the node's output and the exit status to the client.
 async fn tell_all(
     mut frames: Frames<impl tokio::io::AsyncRead + Unpin>,
     numbers: &BTreeMap<Role, u32>,
@@ -290,12 +293,12 @@ async fn tell_all(
             Said::End(status) => break status,
         }
     };
-    // The end first: the oldest clients go when their outputs end.
+    // Send the status first: the oldest clients exit when their output streams close.
     if let Some(error) = numbers.get(&Role::Error) {
         let _ = told.send(spdy::data(*error, &last_words(&status, json), true)).await;
     }
     for stream in [Role::Stdout, Role::Stderr, Role::Stdin].iter().filter_map(|role| numbers.get(role)) {
-        // The client may have gone; then nobody is waiting for these.
+        // The client may have disconnected.
         let _ = told.send(spdy::data(*stream, &[], true)).await;
     }
 }

@@ -1,4 +1,5 @@
-//! Exec and attach over WebSocket (KEP-4006 and its elders): channels in, frames of the node's stream out, and back.
+//! Exec and attach over WebSocket (KEP-4006 and the older channel protocols): translates between channels and node
+//! frames.
 use super::exec::Asked;
 use super::node_frames::{
     END, ERROR, Frames, MESSAGE_BYTES_MAX, RESIZE, STDERR, STDIN, STDOUT, Said, last_words, tell,
@@ -17,14 +18,14 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode};
 
-/// In which the client may end its stdin; it goes before all others.
+/// Lets the client close stdin. Always chosen if offered.
 const NEWEST: &str = "v5.channel.k8s.io";
-/// What else is spoken; the client's order counts. Versions 2 and 3 were never spoken over WebSocket.
+/// Supported subprotocols, otherwise chosen in the client's order. Versions 2 and 3 exist only over SPDY.
 const PROTOCOLS: [&str; 6] =
     [NEWEST, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", "channel.k8s.io", "base64.channel.k8s.io", ""];
 
 /// # Errors
-/// 403 for a client that speaks none of our subprotocols.
+/// 403 if the client offers no supported subprotocol.
 pub(super) async fn channels(call: &ResourceRequest, asked: Asked, handshake: &Handshake) -> Result<Response, Status> {
     let protocol = if handshake.offers(NEWEST) { NEWEST } else { handshake.choose(&PROTOCOLS)? };
     let speech = Speech {
@@ -35,8 +36,8 @@ pub(super) async fn channels(call: &ResourceRequest, asked: Asked, handshake: &H
         stdout: asked.stdout,
         stderr: asked.stderr,
     };
-    // A node's refusal is told on the error channel: a client whose handshake fails would try again in another protocol, and show
-    // its user what that says instead.
+    // Report a node's error on the error channel. After a failed handshake the client would fall back to another
+    // protocol and show that error instead.
     let node = open(call, &asked.object, &asked.pod, asked.what).await;
     let room = call.room.clone();
     let run = Box::new(move |client: Box<dyn Duplex>| {
@@ -49,12 +50,12 @@ pub(super) async fn channels(call: &ResourceRequest, asked: Asked, handshake: &H
     Ok(handshake.answer(protocol, run))
 }
 
-/// How the negotiated protocol speaks, and of what.
+/// The features of the negotiated protocol, and the requested channels.
 struct Speech {
     coding: Coding,
-    /// How a command ended is told as a Status.
+    /// The exit status is sent as a JSON Status.
     json: bool,
-    /// The client may say that its stdin is at its end.
+    /// The client can close stdin.
     ends: bool,
     stdin: bool,
     stdout: bool,
@@ -62,7 +63,7 @@ struct Speech {
 }
 
 impl Speech {
-    /// Whether the node is to hear of it.
+    /// Whether client data on `channel` is forwarded to the node.
     fn hears(&self, channel: u8) -> bool {
         match channel {
             STDIN => self.stdin,
@@ -72,7 +73,7 @@ impl Speech {
         }
     }
 
-    /// Whether the client has asked for it.
+    /// Whether the client requested this output channel.
     fn shows(&self, channel: u8) -> bool {
         match channel {
             STDOUT => self.stdout,
@@ -81,7 +82,7 @@ impl Speech {
         }
     }
 
-    /// The channel on which an empty message says that the stream stands.
+    /// The channel for the initial empty message, which signals that the stream is ready.
     fn greeting(&self) -> u8 {
         match (self.stdout, self.stderr) {
             (true, _) => STDOUT,
@@ -103,7 +104,7 @@ async fn serve(client: Box<dyn Duplex>, node: Result<Box<dyn Duplex>, Status>, s
     }
 }
 
-/// The last word: how it ended. A client that is gone needs none.
+/// Sends the exit status and closes the socket. Ignores errors, as the client may have disconnected.
 async fn farewell(client: &mut Sink, speech: &Speech, status: &Value) {
     let words = last_words(status, speech.json);
     if !words.is_empty() {
@@ -127,7 +128,7 @@ async fn pump(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, s
                 break;
             }
         }
-        // Nothing more will come: the node closes the container's stdin.
+        // This makes the node close the container's stdin.
         let _ = tokio::io::AsyncWriteExt::shutdown(&mut to_node).await;
     };
     let outward = async {
@@ -149,7 +150,7 @@ async fn pump(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, s
         farewell(&mut to_client, speech, &status).await;
     };
     let (inward, outward) = (std::pin::pin!(inward), std::pin::pin!(outward));
-    // The command's end ends the stream; the client's end leaves the command to finish what it writes.
+    // The session ends when the command exits. If the client's input ends first, keep sending output.
     match select(outward, inward).await {
         Either::Left(_) => {}
         Either::Right(((), outward)) => outward.await,

@@ -1,5 +1,5 @@
-//! Links that a pod writes for itself, led back below the proxy's path: those of its pages and of its redirects (apimachinery's
-//! `util/proxy`). Of a page only the start tags are read; all else passes as it is.
+//! Rewrites the links in proxied HTML pages and redirects so that they stay under the proxy path (apimachinery's
+//! `util/proxy`). Only start tags are parsed; all other bytes pass through.
 use crate::limits::{GZIP_PIECE_BYTES, TAG_BYTES_MAX};
 use bytes::Bytes;
 use flate2::write::GzDecoder;
@@ -8,7 +8,7 @@ use futures::stream::{self, Stream};
 use std::io::Write as _;
 use std::ops::Range;
 
-/// Attributes that hold a link, in whatever tag.
+/// Attributes that hold a link, in any tag.
 const LINKS: [&str; 15] = [
     "action",
     "background",
@@ -26,22 +26,22 @@ const LINKS: [&str; 15] = [
     "src",
     "usemap",
 ];
-/// Elements whose text has no tags, and what ends them.
+/// Raw text elements and their end tags.
 const TEXTS: [(&str, &str); 4] =
     [("script", "</script"), ("style", "</style"), ("textarea", "</textarea"), ("title", "</title")];
 const COMMENT: &str = "<!--";
 
-/// Where a pod's pages are for who reads them.
+/// The location of a proxied pod as the client sees it.
 #[derive(Clone, Debug)]
 pub(super) struct Base {
-    /// The path that leads to the pod: `/api/v1/namespaces/default/pods/p/proxy`.
+    /// The proxy path: `/api/v1/namespaces/default/pods/p/proxy`.
     pub path: String,
-    /// The hosts by which the pod may call itself.
+    /// Host names that the pod may use in links to itself.
     pub hosts: Vec<String>,
 }
 
 impl Base {
-    /// `link` below the proxy's path; `None` if it stays: it is relative, leads to others, or is there already.
+    /// Moves `link` under the proxy path. `None` if it is relative, external, or already there.
     pub fn lead(&self, link: &str) -> Option<String> {
         let whole = link.split_once("//").filter(|(scheme, _)| matches!(*scheme, "" | "http:" | "https:"));
         let path = match whole {
@@ -61,11 +61,11 @@ impl Base {
     }
 }
 
-/// The page that `pieces` are, with its links led. `gzip`: they are compressed; what comes out is not.
+/// Rewrites the links of a streamed page. With `gzip` the input is compressed; the output never is.
 pub(super) fn page(base: Base, gzip: bool, pieces: impl Stream<Item = Bytes>) -> impl Stream<Item = Bytes> {
     let decoder = gzip.then(|| GzDecoder::new(Vec::new()));
     let mut page = Page { base, decoder, held: Vec::new(), until: None };
-    // A little at a time: compressed bytes may become a thousand times as many.
+    // Use small steps: gzip data can expand a thousandfold.
     let small = |piece: Bytes| {
         let ends =
             (0..piece.len()).step_by(GZIP_PIECE_BYTES).map(|from| from..piece.len().min(from + GZIP_PIECE_BYTES));
@@ -76,18 +76,18 @@ pub(super) fn page(base: Base, gzip: bool, pieces: impl Stream<Item = Bytes>) ->
     read.filter(|piece| std::future::ready(!piece.is_empty()))
 }
 
-/// A page on its way.
+/// Parser state that is carried from one chunk to the next.
 struct Page {
     base: Base,
     decoder: Option<GzDecoder<Vec<u8>>>,
-    /// The beginning of what has not come whole.
+    /// An incomplete tag from the previous chunk.
     held: Vec<u8>,
-    /// In text without tags: what ends it.
+    /// The terminator of the current comment or raw text element.
     until: Option<&'static str>,
 }
 
 impl Page {
-    /// What can be passed on after `piece`; `None`: there is no more.
+    /// Consumes a chunk (`None` at the end of the page) and returns the output that is ready.
     fn read(&mut self, piece: Option<&[u8]>) -> Vec<u8> {
         match &mut self.decoder {
             Some(decoder) => {
@@ -96,7 +96,7 @@ impl Page {
                     None => decoder.try_finish(),
                 };
                 if let Err(why) = unpacked {
-                    tracing::debug!(%why, "the compressed page of a pod is damaged: the rest of it is left out");
+                    tracing::debug!(%why, "invalid gzip data in a proxied page; dropping the rest");
                 }
                 self.held.append(decoder.get_mut());
             }
@@ -117,7 +117,7 @@ impl Page {
         out
     }
 
-    /// Passes on the first part of `text`, and says how long it was; `None`: more of it must come first.
+    /// Outputs the first token of `text` and returns its length; `None` if more input is needed.
     fn part(&mut self, text: &[u8], out: &mut Vec<u8>) -> Option<usize> {
         let (part, length) = match self.until {
             Some(end) => match text.windows(end.len()).position(|found| found.eq_ignore_ascii_case(end.as_bytes())) {
@@ -125,7 +125,7 @@ impl Page {
                     self.until = None;
                     (&text[..at], at)
                 }
-                // Its end may have begun.
+                // The last bytes may be the start of the terminator.
                 None => {
                     let sure = text.len().checked_sub(end.len() - 1).filter(|sure| *sure > 0)?;
                     (&text[..sure], sure)
@@ -143,7 +143,7 @@ impl Page {
         Some(length)
     }
 
-    /// As `part`, where a `<` stands.
+    /// Handles a token that starts with `<`.
     fn tag(&mut self, text: &[u8], out: &mut Vec<u8>) -> Option<usize> {
         if text.starts_with(COMMENT.as_bytes()) {
             self.until = Some("-->");
@@ -176,7 +176,8 @@ impl Page {
     }
 }
 
-/// Where the start tag ends with which `text` begins, and where the names and values of its attributes stand; `None` if it has not come whole.
+/// Parses the start tag at the beginning of `text`. Returns its end and the ranges of its attribute names and values;
+/// `None` if it is incomplete.
 fn start_tag(text: &[u8]) -> Option<(usize, Vec<(Range<usize>, Range<usize>)>)> {
     let next =
         |from: usize, is: &dyn Fn(u8) -> bool| text[from..].iter().position(|byte| is(*byte)).map(|at| from + at);
@@ -240,11 +241,13 @@ mod tests {
     const LED: &str = "<!DOCTYPE html><title></a href='/t'></title><A class=x HREF=\"/p/proxy/a\">1 < 2</a><a href='b'><img alt='>' src=/p/proxy/i.png>\
         <!-- <a href=\"/c\"> --><script src='/p/proxy/s.js'>if (a<b) x='<a href=\"/d\">'</SCRIPT><a title=\"/t\" href = '/p/proxy/e' >ü</a><a href=\"/f";
 
-    /// The page as it comes out, where its bytes come `size` at a time.
+    /// Rewrites a page that arrives in chunks of `size` bytes.
     fn led(bytes: &[u8], gzip: bool, size: usize) -> String {
         let pieces: Vec<Bytes> = bytes.chunks(size).map(Bytes::copy_from_slice).collect();
-        let led =
-            page(base(), gzip, stream::iter(pieces)).collect::<Vec<_>>().now_or_never().expect("it waits for nothing");
+        let led = page(base(), gzip, stream::iter(pieces))
+            .collect::<Vec<_>>()
+            .now_or_never()
+            .expect("the stream is always ready");
         String::from_utf8(led.concat()).expect("text")
     }
 
@@ -266,7 +269,7 @@ mod tests {
         fn no_page_is_lost(text in "[<>/!a=\"' -]{0,40}", size in 1..9_usize) {
             let nowhere = Base { path: String::new(), hosts: Vec::new() };
             let pieces: Vec<Bytes> = text.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
-            let led = page(nowhere, false, stream::iter(pieces)).collect::<Vec<_>>().now_or_never().expect("it waits for nothing");
+            let led = page(nowhere, false, stream::iter(pieces)).collect::<Vec<_>>().now_or_never().expect("the stream is always ready");
             proptest::prop_assert_eq!(led.concat(), text.as_bytes());
         }
     }

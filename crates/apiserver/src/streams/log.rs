@@ -1,4 +1,4 @@
-//! `pods/log`: the text of a container's log, as it comes, plain or as the messages of a WebSocket.
+//! `pods/log`: streams a container's log over HTTP or a WebSocket.
 use super::pod_target::{container, open, pod};
 use crate::http::request::{Content, Response, TEXT};
 use crate::http::websocket::{self, Handshake};
@@ -17,11 +17,11 @@ use tokio::io::AsyncReadExt as _;
 use tokio_tungstenite::tungstenite::Message;
 
 const BASE64: &str = "base64.binary.k8s.io";
-/// What is spoken over a WebSocket: raw bytes, or base64 of them.
+/// WebSocket subprotocols: raw bytes or base64.
 const PROTOCOLS: [&str; 3] = ["", "binary.k8s.io", BASE64];
 
 /// # Errors
-/// 400, 403 for a WebSocket in none of our protocols, 404, 422 for options, and what the node refuses with.
+/// 400, 403 for an unsupported subprotocol, 404, 422 for invalid options, or the node's error.
 pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
     let (object, value) = pod(call).await?;
     let query = &call.query;
@@ -48,7 +48,7 @@ pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
     }
     let size = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
     if query.get("stream").is_some() {
-        // Kubernetes' words while PodLogsQuerySplitStreams is off.
+        // Kubernetes' message when PodLogsQuerySplitStreams is off.
         return Err(invalid("PodLogOptions", "stream", "FieldValueForbidden", "Forbidden: may not be specified"));
     }
     let container = container(call, &value)?;
@@ -63,7 +63,7 @@ pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
         limit_bytes: size(bytes),
     };
     if value["spec"]["nodeName"].as_str().unwrap_or_default().is_empty() {
-        // It has run nowhere, and said nothing.
+        // An unscheduled pod has no log.
         return Ok(Response::new(204, TEXT, Content::Whole(Bytes::new())));
     }
     let handshake = Handshake::of(&call.request);
@@ -76,7 +76,7 @@ pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
             let mut buffer = BytesMut::with_capacity(CHUNK_BYTES / 8);
             let read = std::pin::pin!(stream.read_buf(&mut buffer));
             match select(read, std::pin::pin!(room.stopped())).await {
-                // A stream that breaks ends the log, as its container's end does; the client has what came before.
+                // A broken stream ends the response in the same way as a container exit.
                 Either::Left((Ok(0) | Err(_), _)) | Either::Right(_) => return None,
                 Either::Left((Ok(_), _)) => {}
             }
@@ -90,13 +90,13 @@ pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
         BASE64 => Message::Text(base64::encode(&bytes).into()),
         _ => Message::Binary(bytes),
     };
-    // An empty message first says that the stream stands.
+    // An initial empty message signals that the stream is ready.
     let greeting = futures::stream::once(async { Bytes::new() });
     let messages = greeting.chain(pieces).map(message);
     Ok(handshake.answer(protocol, websocket::sends(messages.boxed())))
 }
 
-/// The refusal of a node whose container has not begun, with what the pod's status gives as the reason, in the kubelet's words.
+/// Puts the waiting reason from the pod's status into the node's "is waiting to start" error, in the kubelet's wording.
 fn waits(mut refused: Status, pod: &Value, container: &str) -> Status {
     const WAITS: &str = " is waiting to start: ";
     let lists = ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"];

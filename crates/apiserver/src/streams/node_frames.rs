@@ -1,4 +1,4 @@
-//! The frames of a node's exec or attach: channel, length, bytes; and how a command's end is told to a client. It knows no client.
+//! The framing of exec and attach streams to a node (channel, length, data), and the exit Status for the client.
 use crate::limits::CHUNK_BYTES;
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -9,12 +9,11 @@ pub(super) const STDOUT: u8 = 1;
 pub(super) const STDERR: u8 = 2;
 pub(super) const ERROR: u8 = 3;
 pub(super) const RESIZE: u8 = 4;
-/// The channel named by the one byte that follows is at its end.
+/// Closes the channel named by the one-byte payload.
 pub(super) const END: u8 = 255;
-/// Bytes of one message of a client, and of a node's word about the end.
+/// Size limit of a client message and of a node's exit message.
 pub(super) const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-/// What a node says.
 pub(super) enum Said {
     Output {
         channel: u8,
@@ -24,7 +23,7 @@ pub(super) enum Said {
     End(Value),
 }
 
-/// Reads a node's frames, long ones in pieces.
+/// Reads a node's frames, splitting long ones into chunks.
 pub(super) struct Frames<R> {
     node: R,
     channel: u8,
@@ -41,26 +40,26 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             let Ok(channel) = self.node.read_u8().await else {
                 return lost("the node closed the stream before the command ended");
             };
-            let Ok(length) = self.node.read_u32().await else { return lost("the node's stream broke") };
+            let Ok(length) = self.node.read_u32().await else { return lost("lost the connection to the node") };
             (self.channel, self.left) = (channel, usize::try_from(length).unwrap_or(usize::MAX));
             if channel == ERROR && self.left <= MESSAGE_BYTES_MAX {
                 let mut text = vec![0; self.left];
                 return match self.node.read_exact(&mut text).await {
                     Ok(_) => Said::End(exit(&text)),
-                    Err(_) => lost("the node's stream broke"),
+                    Err(_) => lost("lost the connection to the node"),
                 };
             }
         }
         let mut bytes = vec![0; self.left.min(CHUNK_BYTES)];
         if self.node.read_exact(&mut bytes).await.is_err() {
-            return lost("the node's stream broke");
+            return lost("lost the connection to the node");
         }
         self.left -= bytes.len();
         Said::Output { channel: self.channel, bytes: bytes.into() }
     }
 }
 
-/// Tells the node one thing.
+/// Sends one frame to the node.
 pub(super) async fn tell(node: &mut (impl AsyncWrite + Unpin), channel: u8, bytes: &[u8]) -> std::io::Result<()> {
     let length = u32::try_from(bytes.len()).map_err(std::io::Error::other)?;
     let mut frame = Vec::with_capacity(bytes.len() + 5);
@@ -75,7 +74,7 @@ fn lost(why: &str) -> Said {
     Said::End(json!({"metadata": {}, "status": "Failure", "reason": "InternalError", "message": why, "code": 500}))
 }
 
-/// How a command ended, as kubectl reads it: the exit code is a cause.
+/// Converts the node's exit message to the Status that kubectl expects, with the exit code as a cause.
 fn exit(text: &[u8]) -> Value {
     let exit: Value = serde_json::from_slice(text).unwrap_or_default();
     let (code, error) = (exit["code"].as_i64().unwrap_or(-1), exit["error"].as_str().unwrap_or_default());
@@ -90,7 +89,7 @@ fn exit(text: &[u8]) -> Value {
         "details": {"causes": [{"reason": "ExitCode", "message": code.to_string()}]}})
 }
 
-/// What is told of the end on the error channel. Before version 4 only a failure was told, in plain words.
+/// The payload for the error channel. Protocols before version 4 report only failures, as plain text.
 pub(super) fn last_words(status: &Value, json: bool) -> Bytes {
     if json {
         return status.to_string().into();

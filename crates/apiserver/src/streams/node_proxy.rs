@@ -1,5 +1,5 @@
-//! `nodes/NAME/proxy`: what clients ask a kubelet through the API server. Our nodes have no HTTP server; what is known here, or comes over the
-//! node's session, is answered as a kubelet answers, and the rest is refused by name.
+//! `nodes/NAME/proxy`. Rutter's nodes have no HTTP server, so the API server emulates the kubelet's `healthz`, `pods`,
+//! `runningpods` and `containerLogs` endpoints.
 use super::log;
 use crate::http::request::Response;
 use crate::request::info::RequestInfo;
@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
 
-/// Where kubelets listen, and what is asked if no port is named.
+/// The kubelet's port, and the default.
 const PORT: &str = "10250";
 
 /// # Errors
-/// 404 for a node that is not there and for what a node of ours does not tell; 503 for one that does not answer.
+/// 404 for an unknown node or an unsupported endpoint, 503 for an unreachable node.
 pub(super) async fn answer(call: ResourceRequest, view: &View, name: &str, port: &str) -> Result<Response, Status> {
     let node = view.get("nodes", "", name).ok_or_else(|| call.kind.not_found(name))?.value();
     let unreachable = |why: &str| Status::unavailable(format!("error trying to reach service: {why}"));
@@ -24,7 +24,7 @@ pub(super) async fn answer(call: ResourceRequest, view: &View, name: &str, port:
     }
     let conditions = node["status"]["conditions"].as_array();
     if !conditions.is_some_and(|all| all.iter().any(|one| one["type"] == "Ready" && one["status"] != "Unknown")) {
-        return Err(unreachable(&format!("node {name:?} has not been heard of lately")));
+        return Err(unreachable(&format!("node {name:?} has stopped reporting its status")));
     }
     let rest = call.target.rest.clone();
     if !matches!(call.request.method.as_str(), "GET" | "HEAD") {
@@ -36,7 +36,8 @@ pub(super) async fn answer(call: ResourceRequest, view: &View, name: &str, port:
         ["runningpods"] => Ok(Response::value(200, &pods(view, name, |pod| pod["status"]["phase"] == "Running"))),
         ["containerLogs", namespace, pod, container] => logs(call, view, name, [namespace, pod, container]).await,
         _ => {
-            let why = format!("the server could not find the requested resource: node {name:?} does not tell {rest:?}");
+            let why =
+                format!("the server could not find the requested resource: node {name:?} does not serve {rest:?}");
             Err(Status::new(404, "NotFound", why).detailed())
         }
     }
@@ -48,7 +49,7 @@ fn pods(view: &View, node: &str, wanted: impl Fn(&Value) -> bool) -> Value {
     json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.collect::<Vec<_>>()})
 }
 
-/// The log of a container, by the options of `pods/log`.
+/// Serves a container's log with the options of `pods/log`.
 async fn logs(mut call: ResourceRequest, view: &View, node: &str, asked: [&str; 3]) -> Result<Response, Status> {
     let [namespace, pod, container] = asked;
     let here = |found: &&Arc<Object>| found.facet.field("spec.nodeName") == Some(node);

@@ -1,10 +1,9 @@
-//! The port to the nodes: a stream to the agent that runs a pod. `control` implements it over link.
-//! Nothing here knows how a node is reached.
+//! The interface for opening streams to node agents. `control` implements it over `link`.
 use crate::http::request::Duplex;
 use api::status::Status;
 use futures::future::BoxFuture;
 
-/// What is asked of a pod's node; the words are those of `link::message::NodeStream`.
+/// A stream request for a pod. Mirrors `link::message::NodeStream`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodStream {
     pub namespace: String,
@@ -15,7 +14,7 @@ pub struct PodStream {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
-    /// The log's text, until its end.
+    /// The text of a container's log.
     Logs {
         container: String,
         follow: bool,
@@ -30,17 +29,16 @@ pub enum What {
     /// Channel frames both ways: channel (u8: 0 stdin, 1 stdout, 2 stderr, 3 exit, 4 resize, 255 end of a channel), length (u32,
     /// big endian), bytes. Channel 3 carries `{"code": i32, "error": string}` once, at the end.
     Exec { container: String, command: Vec<String>, stdin: bool, tty: bool },
-    /// As `Exec`, to the container's first process.
+    /// As `Exec`, but connected to the container's main process.
     Attach { container: String, stdin: bool, tty: bool },
     /// The bytes of one TCP connection to the pod's port, both ways.
     Forward { port: u16 },
 }
 
-/// Ways to nodes.
 pub trait Nodes: Send + Sync {
-    /// A stream to `node`, after its `StreamReply` said that it is ready.
+    /// Opens a stream to `node` and waits until its `StreamReply` reports success.
     ///
     /// # Errors
-    /// What the node refused with, or 503 if it has no session.
+    /// The node's error, or 503 if the node has no session.
     fn open(&self, node: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>>;
 }

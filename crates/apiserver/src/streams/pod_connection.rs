@@ -1,4 +1,4 @@
-//! One connection to a port of a pod, carried to a client that has several in one stream. How a piece is framed is the caller's to say.
+//! Relays one port-forward connection between a pod and a multiplexed client stream.
 use crate::http::request::Duplex;
 use crate::limits::CHUNK_BYTES;
 use bytes::Bytes;
@@ -6,8 +6,8 @@ use futures::future::{Either, select};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
-/// Carries `pieces` to the node and what the node says, framed, to `outgoing`, until the pod's end. The client's end lets the pod finish
-/// what it has to say.
+/// Copies client data to the node, and the node's data through `frame` to `outgoing`, until the pod closes. If the
+/// client closes first, the pod can still finish sending.
 pub(super) async fn carry(
     node: Box<dyn Duplex>,
     mut pieces: mpsc::Receiver<Bytes>,

@@ -1,4 +1,4 @@
-//! What a stream needs of a pod: the object, the container, the way to its node.
+//! Finds the pod and container of a streaming request, and opens a stream to the pod's node.
 use crate::http::request::Duplex;
 use crate::read::consistency;
 use crate::request::resource::ResourceRequest;
@@ -8,7 +8,7 @@ use api::status::Status;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The pod, decoded, and its object.
+/// The requested pod, as stored and decoded.
 pub(super) async fn pod(call: &ResourceRequest) -> Result<(Arc<Object>, Value), Status> {
     let view = consistency::newest(&call.room).await?;
     let object = view.get_key(&call.key(&call.target.name)).cloned().ok_or_else(|| call.not_found())?;
@@ -16,7 +16,7 @@ pub(super) async fn pod(call: &ResourceRequest) -> Result<(Arc<Object>, Value), 
     Ok((object, value))
 }
 
-/// The container that is asked for, or the only one there is.
+/// The requested container, or else the only or default one.
 pub(super) fn container(call: &ResourceRequest, pod: &Value) -> Result<String, Status> {
     let name = &call.target.name;
     let of = |member: &str| -> Vec<String> {
@@ -57,7 +57,9 @@ pub(super) async fn open(
         return Err(Status::bad_request(format!("pod {name} does not have a host assigned")));
     }
     let nodes = call.room.parts.nodes.as_ref();
-    let nodes = nodes.ok_or_else(|| Status::unavailable("this server has no way to nodes; ask a control member"))?;
+    let nodes = nodes.ok_or_else(|| {
+        Status::unavailable("this API server is not connected to nodes; send the request to a control member")
+    })?;
     let stream =
         PodStream { namespace: call.target.namespace.clone(), pod: name.to_owned(), uid: object.uid.to_string(), what };
     nodes.open(node, stream).await

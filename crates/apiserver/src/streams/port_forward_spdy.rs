@@ -22,11 +22,11 @@ use tokio::sync::mpsc;
 
 const PROTOCOL: &str = "portforward.k8s.io";
 const TUNNELED: &str = "SPDY/3.1+portforward.k8s.io";
-/// Connections of one port-forward at a time.
+/// Concurrent connections in one port-forward session.
 const CONNECTIONS_MAX: usize = 1_024;
 
 /// # Errors
-/// 400 for a request that is no upgrade we know or a pod that does not run.
+/// 400 for an unsupported upgrade or a pod that is not running.
 pub(super) async fn forward(call: ResourceRequest) -> Result<Response, Status> {
     let upgrade = call.request.header(UPGRADE).unwrap_or_default().to_owned();
     let tunneled = upgrade.eq_ignore_ascii_case("websocket");
@@ -66,7 +66,7 @@ pub(super) async fn forward(call: ResourceRequest) -> Result<Response, Status> {
     Ok(response.with(HeaderName::from_static(VERSION), PROTOCOL))
 }
 
-/// What a connection of the session needs to reach the pod.
+/// The request and pod that all connections of a session share.
 struct Session {
     call: ResourceRequest,
     object: Arc<Object>,
@@ -76,7 +76,7 @@ struct Session {
 /// Reads the client's frames until it is done.
 async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, outgoing: Outgoing) {
     let (mut reader, mut writer) = (Reader::new(), spdy::Writer::new());
-    // Error streams by request, and where the pieces of each data stream go.
+    // Error streams by request id, and the input queue of each data stream.
     let (mut errors, mut connections) = (BTreeMap::<String, u32>::new(), BTreeMap::<u32, mpsc::Sender<Bytes>>::new());
     while let Some(bytes) = incoming.next().await {
         reader.push(&bytes);
@@ -84,7 +84,9 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
             let frame = match reader.next() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => break,
-                Err(why) => return tracing::debug!(why = why.0, "a port-forward sent what is no SPDY"),
+                Err(why) => {
+                    return tracing::debug!(why = why.0, "invalid SPDY frame; closing the port-forward session");
+                }
             };
             match frame {
                 Frame::Open { stream, headers } => {
@@ -99,7 +101,7 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                     }
                     connections.retain(|_, pieces| !pieces.is_closed());
                     if connections.len() >= CONNECTIONS_MAX {
-                        return tracing::info!("a port-forward opened too many connections");
+                        return tracing::info!("too many connections; closing the port-forward session");
                     }
                     let (send, receive) = mpsc::channel(WAITING_MAX);
                     connections.insert(stream, send);
@@ -108,7 +110,7 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                 }
                 Frame::Data { stream, bytes, end } => {
                     if let Some(pieces) = connections.get(&stream).filter(|_| !bytes.is_empty()) {
-                        // A connection that has ended reads no more.
+                        // Data for a closed connection is dropped.
                         let _ = pieces.send(bytes).await;
                     }
                     if end {
@@ -143,7 +145,7 @@ async fn connect(session: Arc<Session>, connection: Connection, outgoing: Outgoi
                 format!("error forwarding port {port} to pod {}: {}", session.call.target.name, status.message).into()
         }
     }
-    // The client may have gone; then nobody is waiting for these.
+    // The client may have disconnected.
     let _ = outgoing.send(spdy::data(stream, &[], true)).await;
     if let Some(error) = error {
         let _ = outgoing.send(spdy::data(error, &told, true)).await;

@@ -1,5 +1,5 @@
-//! Port-forward over WebSocket channels, as the Python, JavaScript and Rust clients speak it: for the i-th port, channel 2i carries data
-//! both ways and 2i+1 the errors. It knows no SPDY.
+//! Port-forward over WebSocket channels, as used by the Python, JavaScript and Rust clients. For the i-th port, channel
+//! 2i carries data in both directions and channel 2i+1 carries errors.
 use super::pod_connection::carry;
 use super::pod_target::{open, pod};
 use super::websocket_message::Coding;
@@ -18,10 +18,10 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 const PROTOCOLS: [&str; 3] = ["v4.channel.k8s.io", "v4.base64.channel.k8s.io", ""];
-/// Messages that wait for the client, and for one port.
+/// Queue length towards the client, and towards each port.
 const WAITING_MAX: usize = 64;
 
-/// Whether the client wants channels: it offers our protocol, and not SPDY in messages alone.
+/// Whether the client offers a channel subprotocol, rather than only tunneled SPDY.
 pub(super) fn is(call: &ResourceRequest) -> bool {
     Handshake::of(&call.request).is_some_and(|handshake| handshake.choose(&PROTOCOLS).is_ok())
 }
@@ -73,7 +73,7 @@ fn ports(call: &ResourceRequest) -> Result<Vec<u16>, Status> {
 
 type Way = (u16, Result<Box<dyn Duplex>, Status>);
 
-/// Carries until the client or every port is done.
+/// Relays data until the client or all ports have closed.
 async fn serve(client: Box<dyn Duplex>, ways: Vec<Way>, coding: Coding) {
     let socket = WebSocketStream::from_raw_socket(client, Role::Server, None).await;
     let (mut sink, mut stream) = socket.split();
@@ -92,7 +92,7 @@ async fn serve(client: Box<dyn Duplex>, ways: Vec<Way>, coding: Coding) {
                 return;
             }
         }
-        // Whoever is gone needs no farewell.
+        // The client may have disconnected.
         let _ = sink.close().await;
     };
     let reading = async {
@@ -101,10 +101,10 @@ async fn serve(client: Box<dyn Duplex>, ways: Vec<Way>, coding: Coding) {
                 return;
             }
             let Some((channel, bytes)) = coding.read(message) else { continue };
-            // Errors go one way: what a client sends there, or on a channel that nobody has, is for nobody.
+            // Ignore client data on error channels and unknown channels.
             let way = inward.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0);
             if let Some(way) = way.filter(|_| !bytes.is_empty()) {
-                // A port that is done reads no more.
+                // Data for a closed port is dropped.
                 let _ = way.send(bytes).await;
             }
         }
@@ -112,7 +112,7 @@ async fn serve(client: Box<dyn Duplex>, ways: Vec<Way>, coding: Coding) {
     select(std::pin::pin!(outward), std::pin::pin!(reading)).await;
 }
 
-/// One port: its number on both channels first, then what the pod says, and what went wrong.
+/// Serves one port: sends its number on both channels, then relays data or reports the error.
 async fn one(
     channel: u8,
     port: u16,
@@ -131,7 +131,7 @@ async fn one(
         Err(status) => {
             let told =
                 [&[channel + 1], format!("error forwarding port {port}: {}", status.message).as_bytes()].concat();
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = outgoing.send(told.into()).await;
             return;
         }

@@ -1,6 +1,7 @@
-//! `pods/NAME/proxy` and `services/NAME/proxy`: a request handed on to a port of a pod, and the pod's answer handed back. The name may
-//! be `NAME`, `NAME:PORT`, `http:NAME:PORT` or `https:NAME:PORT`. It changes neither but for what speaks of one connection or of who asks,
-//! and for links, which it leads back below its own path. `nodes/NAME/proxy` is answered by `kubelet`.
+//! `pods/NAME/proxy` and `services/NAME/proxy`: a reverse proxy to a port of a pod. The name may be `NAME`,
+//! `NAME:PORT`, `http:NAME:PORT` or `https:NAME:PORT`.
+//!
+//! It removes hop-by-hop headers and credentials, and rewrites links. `node_proxy` serves `nodes/NAME/proxy`.
 use super::links::{self, Base};
 use super::node_proxy;
 use super::pod_target::open;
@@ -25,7 +26,6 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-/// Headers of one connection.
 const OF_CONNECTION: [HeaderName; 7] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
@@ -35,9 +35,9 @@ const OF_CONNECTION: [HeaderName; 7] = [
     header::TRANSFER_ENCODING,
     header::UPGRADE,
 ];
-/// Who asks is proved to this server, and not to the pod.
+/// The client's credentials must not reach the pod.
 const OF_CALLER: [HeaderName; 2] = [header::AUTHORIZATION, header::SEC_WEBSOCKET_PROTOCOL];
-/// Which other sites may read an answer of this server is not for the pod to say.
+/// A pod must not set the API server's CORS policy.
 const OF_SITES: [HeaderName; 4] = [
     header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
     header::ACCESS_CONTROL_ALLOW_HEADERS,
@@ -49,7 +49,7 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 
 /// # Errors
-/// 400 for a name that is none, 404, 503 if there is nobody to answer, and what the node refuses with.
+/// 400 for an invalid name, 404, 503 without a reachable endpoint, or the node's error.
 pub(super) async fn proxy(call: ResourceRequest) -> Result<Response, Status> {
     let path = call.request.uri.path();
     if call.target.rest.is_empty() && !path.ends_with('/') && matches!(call.request.method.as_str(), "GET" | "HEAD") {
@@ -77,7 +77,7 @@ pub(super) async fn proxy(call: ResourceRequest) -> Result<Response, Status> {
     response.unwrap_or_else(|| Err(Status::new(504, "Timeout", "the pod did not answer in time")))
 }
 
-/// Whether over TLS, the name and the port of `NAME`, `NAME:PORT`, `http:NAME:PORT`, `https:NAME:PORT` (the port may be empty).
+/// Parses `[SCHEME:]NAME[:PORT]` into (use TLS, name, port). The port may be empty.
 fn named(text: &str) -> Result<(bool, &str, &str), Status> {
     match text.split(':').collect::<Vec<_>>()[..] {
         [name] if !name.is_empty() => Ok((false, name, "")),
@@ -146,13 +146,13 @@ fn number(port: &str) -> Option<u16> {
     port.parse().ok().filter(|port| *port > 0)
 }
 
-/// Sends the request to the pod, and gives its answer; one that switches protocols becomes bytes both ways.
+/// Sends the request to the pod and returns its response. Supports protocol upgrades.
 async fn ask(call: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> Result<Response, Status> {
     let broken = |why: hyper::Error| Status::unavailable(format!("error trying to reach service: {why}"));
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
     drop(rt::spawn("proxy", async move {
         if let Err(why) = connection.with_upgrades().await {
-            tracing::debug!(%why, "a connection to a pod ended");
+            tracing::debug!(%why, "proxy connection to a pod failed");
         }
     }));
     let answered = sender.send_request(handed_on(call, port)?).await.map_err(broken)?;
@@ -181,7 +181,7 @@ async fn ask(call: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> Resu
     Ok(Response { code, headers, content: Content::Pieces(pieces) })
 }
 
-/// Whether a page with links is compressed; `None` if it is no page, or not to be read here.
+/// Whether an HTML response is gzip-compressed; `None` if it is not HTML or has another encoding.
 fn compressed_page(headers: &HeaderMap) -> Option<bool> {
     let said = |name: HeaderName| headers.get(name).map_or(Some(""), |value| value.to_str().ok());
     let media = said(header::CONTENT_TYPE)?.split(';').next().unwrap_or_default().trim();
@@ -193,7 +193,7 @@ fn compressed_page(headers: &HeaderMap) -> Option<bool> {
     }
 }
 
-/// Where the pod's pages are for the client, and the path that is asked of the pod.
+/// The base for rewriting links, and the path to request from the pod.
 fn places(call: &ResourceRequest, port: u16) -> (Base, &str) {
     let (proxy, rest) = info::cut(call.request.uri.path(), &call.target);
     let hosts = [Some(pod_host(call, port)), client_host(call).map(str::to_owned)];
@@ -207,17 +207,17 @@ fn pod_host(call: &ResourceRequest, port: u16) -> String {
     format!("{}:{port}", call.target.name.replace(':', "-"))
 }
 
-/// The host by which the client calls this server.
+/// The host name that the client used for this server.
 fn client_host(call: &ResourceRequest) -> Option<&str> {
     let named = call.request.uri.authority().map(hyper::http::uri::Authority::as_str);
     named.or_else(|| call.request.header(header::HOST))
 }
 
-/// The request as the pod is asked it.
+/// Builds the request to the pod.
 fn handed_on(call: &ResourceRequest, port: u16) -> Result<hyper::Request<Full<Bytes>>, Status> {
     let request = &call.request;
     let query = request.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    // A path that was decoded is not decoded twice: what follows `/proxy` is taken as it was written.
+    // Forward the raw path after `/proxy`, so that it is not decoded twice.
     let (base, path) = places(call, port);
     let mut headers: HeaderMap = request.headers.clone();
     OF_CONNECTION.iter().chain(&OF_CALLER).for_each(|name| drop(headers.remove(name)));
@@ -245,7 +245,7 @@ fn handed_on(call: &ResourceRequest, port: u16) -> Result<hyper::Request<Full<By
         let before = request.header(HeaderName::from_static(FORWARDED_FOR)).map(|before| format!("{before}, "));
         set(HeaderName::from_static(FORWARDED_FOR), &format!("{}{from}", before.unwrap_or_default()));
     }
-    let bad = |_| Status::bad_request("the path cannot be handed on");
+    let bad = |_| Status::bad_request("the path to proxy is not a valid URI");
     let mut handed = hyper::Request::builder()
         .method(request.method.clone())
         .uri(format!("{path}{query}"))
@@ -255,17 +255,17 @@ fn handed_on(call: &ResourceRequest, port: u16) -> Result<hyper::Request<Full<By
     Ok(handed)
 }
 
-/// Bytes both ways, once the pod has switched protocols.
+/// Relays bytes in both directions after the pod has switched protocols.
 fn switched(mut answered: hyper::Response<hyper::body::Incoming>) -> Response {
     let upgraded = hyper::upgrade::on(&mut answered);
     let run = Box::new(move |mut client: Box<dyn Duplex>| {
         let carrying = async move {
             match upgraded.await {
                 Ok(pod) => {
-                    // Whichever end closes first ends it; there is nobody to tell.
+                    // After the upgrade there is no way to report an error.
                     let _ = tokio::io::copy_bidirectional(&mut client, &mut TokioIo::new(pod)).await;
                 }
-                Err(why) => tracing::debug!(%why, "a pod did not switch protocols"),
+                Err(why) => tracing::debug!(%why, "connection upgrade to a pod failed"),
             }
         };
         Box::pin(carrying) as std::pin::Pin<Box<dyn Future<Output = ()> + Send>>

@@ -1,5 +1,5 @@
-//! The little of SPDY/3.1 that port-forward, exec and attach need (draft-mbelshe-httpbis-spdy-00): frames in, frames out, header blocks with
-//! their two zlib contexts. It moves no bytes itself.
+//! The subset of SPDY/3.1 that port-forward, exec and attach need (draft-mbelshe-httpbis-spdy-00): frames and
+//! zlib-compressed header blocks. It does no I/O.
 use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status as Flate};
 use std::collections::BTreeMap;
@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 const FRAME_BYTES_MAX: usize = 1 << 20;
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 
-/// The header in which the parties agree on what the streams of a SPDY connection are for.
+/// The header that negotiates the stream protocol.
 pub(super) const VERSION: &str = "x-stream-protocol-version";
 
-/// What a client says.
+/// A frame from the client.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Frame {
     /// A new stream and its headers, names in lower case.
@@ -30,13 +30,12 @@ pub(super) enum Frame {
     Ping {
         body: Bytes,
     },
-    /// The client is done.
+    /// The client ends the session.
     Away,
     /// SETTINGS, WINDOW_UPDATE and the like: nothing to do.
     Other,
 }
 
-/// The bytes are no SPDY.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Broken(pub(super) &'static str);
 
@@ -85,7 +84,7 @@ impl Reader {
             3 => Frame::Reset { stream: stream.unwrap_or_default() },
             6 => Frame::Ping { body },
             7 => Frame::Away,
-            // HEADERS belongs to the compression context even if nobody asks what it says.
+            // HEADERS is unused, but must be decompressed to keep the zlib context in sync.
             8 if body.len() >= 4 => {
                 self.headers(&body[4..])?;
                 Frame::Other
@@ -117,7 +116,7 @@ impl Reader {
                 return Err(Broken("a header block is too long"));
             }
             if block.is_empty() && out.len() < out.capacity() || (read == 0 && out.len() == before.1 && before.0 > 2) {
-                return pairs(&out).ok_or(Broken("a header block is no list of pairs"));
+                return pairs(&out).ok_or(Broken("a header block is malformed"));
             }
         }
     }
@@ -152,7 +151,7 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new() -> Self {
         let mut deflate = Compress::new(Compression::fast(), true);
-        // A fresh deflate stream takes any dictionary; should it not, the client will say that it cannot read us.
+        // Setting the dictionary of a new deflate stream cannot fail.
         let _ = deflate.set_dictionary(&dictionary());
         Self { deflate }
     }
@@ -160,7 +159,7 @@ impl Writer {
     /// SYN_REPLY without headers: the stream is accepted.
     pub(super) fn reply(&mut self, stream: u32) -> Bytes {
         let mut block = Vec::with_capacity(64);
-        // No compression error is possible into a buffer with room.
+        // Compression cannot fail, because the buffer is large enough.
         let _ = self.deflate.compress_vec(&0_u32.to_be_bytes(), &mut block, FlushCompress::Sync);
         control(2, &[&stream.to_be_bytes()[..], &block].concat())
     }

@@ -1,4 +1,4 @@
-//! How SPDY frames travel: as the bytes of a connection, or as WebSocket messages. It reads none of them.
+//! Carries SPDY frames over a raw connection or inside WebSocket messages.
 use crate::http::request::Duplex;
 use crate::limits::CHUNK_BYTES;
 use bytes::{Bytes, BytesMut};
@@ -10,7 +10,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-/// Frames that wait for the client, and pieces that wait for one connection.
+/// Queue length towards the client, and towards each forwarded connection.
 pub(super) const WAITING_MAX: usize = 64;
 
 pub(super) type Outgoing = mpsc::Sender<Bytes>;
@@ -25,7 +25,7 @@ pub(super) async fn messages(client: Box<dyn Duplex>) -> (BoxStream<'static, Byt
                 return;
             }
         }
-        // Whoever is gone needs no farewell.
+        // The client may have disconnected.
         let _ = sink.close().await;
     }));
     let incoming =

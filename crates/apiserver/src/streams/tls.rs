@@ -1,5 +1,5 @@
-//! TLS to a pod behind the proxy. As a kube-apiserver's it checks no certificate (InsecureSkipVerify): the pod is known by its address, and
-//! what proves the caller was taken off the request before.
+//! TLS to a proxied pod. As in kube-apiserver, the certificate is not verified (InsecureSkipVerify): the pod is
+//! identified by its address, and the request contains no credentials.
 use crate::http::request::Duplex;
 use api::status::Status;
 use rustls::ClientConfig;
@@ -12,10 +12,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, LazyLock};
 use tokio_rustls::TlsConnector;
 
-/// TLS with whoever is at the other end of `stream`. It is asked for by `address`, so by no name.
+/// Performs the handshake on `stream`. The server name is an IP address, so no SNI is sent.
 ///
 /// # Errors
-/// 503 if that one speaks no TLS.
+/// 503 if the handshake fails.
 pub(super) async fn shake(stream: Box<dyn Duplex>, address: &Value) -> Result<Box<dyn Duplex>, Status> {
     let broken = |why: String| Status::unavailable(format!("error trying to reach service: {why}"));
     let address = address.as_str().and_then(|address| address.parse().ok());
@@ -25,7 +25,7 @@ pub(super) async fn shake(stream: Box<dyn Duplex>, address: &Value) -> Result<Bo
     Ok(Box::new(shaken))
 }
 
-/// One for all: it knows nobody.
+/// Shared by all connections.
 static CONFIG: LazyLock<Result<Arc<ClientConfig>, Error>> = LazyLock::new(|| config().map(Arc::new));
 
 fn config() -> Result<ClientConfig, Error> {
@@ -35,7 +35,7 @@ fn config() -> Result<ClientConfig, Error> {
     Ok(builder.dangerous().with_custom_certificate_verifier(anyone).with_no_client_auth())
 }
 
-/// Believes every certificate whose key the other end has.
+/// Accepts any certificate, but still verifies the handshake signature.
 #[derive(Debug)]
 struct Anyone(Arc<CryptoProvider>);
 

@@ -1,14 +1,13 @@
-//! A channel and its bytes as one WebSocket message: binary, or text with base64. It knows no channel's meaning.
+//! Encodes a channel number and its data as one WebSocket message, binary or base64 text.
 use api::format::base64;
 use bytes::Bytes;
 use tokio_tungstenite::tungstenite::Message;
 
-/// How the negotiated protocol writes messages.
 #[derive(Clone, Copy)]
 pub(super) enum Coding {
     /// The channel as a byte, then the bytes.
     Binary,
-    /// The channel as a digit (or what follows the digits), then base64.
+    /// The character `'0' + channel`, then base64.
     Base64,
 }
 
@@ -27,7 +26,7 @@ impl Coding {
         }
     }
 
-    /// The channel and the bytes of a client's message; nothing if they are none.
+    /// Decodes a message into channel and data; `None` for control and invalid messages.
     pub(super) fn read(self, message: Message) -> Option<(u8, Bytes)> {
         let bytes: Bytes = match message {
             Message::Binary(bytes) => bytes,

@@ -1,4 +1,4 @@
-//! A clock that a test moves forward. Tasks and waiting are the system's.
+//! A real clock that a test can move forward. Tasks run on tokio.
 #![expect(clippy::disallowed_methods, reason = "this clock is the system's, moved forward")]
 use std::cell::{Cell, RefCell};
 use std::io::Read as _;
@@ -13,7 +13,7 @@ pub struct Clock {
     waiting: RefCell<Vec<(rt::Instant, Waker)>>,
 }
 
-/// Runs a test in which time can be made to pass.
+/// Runs a test with this clock.
 pub fn with_clock<F: Future<Output = ()>>(test: impl FnOnce(Rc<Clock>) -> F) {
     let clock = Rc::new(Clock { began: Instant::now(), ahead: Cell::default(), waiting: RefCell::default() });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -21,7 +21,7 @@ pub fn with_clock<F: Future<Output = ()>>(test: impl FnOnce(Rc<Clock>) -> F) {
 }
 
 impl Clock {
-    /// Moves the clock forward and wakes those whose time has come.
+    /// Moves the clock forward and fires the expired timers.
     pub fn pass(&self, time: Duration) {
         self.ahead.set(self.ahead.get() + time);
         let now = rt::World::now(self);
@@ -31,7 +31,7 @@ impl Clock {
         due.into_iter().for_each(|(_, waker)| waker.wake());
     }
 
-    /// A moment of real time, in which the server can go on.
+    /// Sleeps briefly in real time, so that the server can make progress.
     pub async fn breath(&self) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

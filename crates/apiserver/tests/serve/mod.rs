@@ -1,4 +1,4 @@
-//! An API server for tests, alone and without a log: over HTTPS for real clients, or called directly.
+//! Test support: a standalone in-memory API server, called directly or served over HTTPS.
 #![allow(dead_code, reason = "each test uses its part")]
 pub mod clock;
 
@@ -19,14 +19,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// A server without sockets, founded.
+/// A bootstrapped server without sockets.
 pub async fn alone() -> ApiServer {
     let server = ApiServer::new(ServerConfig::new(consensus::Member::alone()));
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
     server
 }
 
-/// A node that answers: logs are two lines, a command repeats its words and its input, a port repeats what it is sent.
+/// A fake node: logs are two lines, exec echoes its arguments and stdin, and ports echo their input.
 struct Echo {
     asked: Arc<Mutex<Vec<PodStream>>>,
 }
@@ -65,7 +65,7 @@ async fn frame(stream: &mut tokio::io::DuplexStream, channel: u8, bytes: &[u8]) 
     stream.write_all(&frame).await.expect("written");
 }
 
-/// Repeats its words, then its input; ends with 7 if its first word is `fail`.
+/// Echoes the arguments, then stdin. Exits with 7 if the command is `fail`.
 async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin: bool) {
     if command.len() > 1 {
         frame(stream, 1, format!("{}\n", command[1..].join(" ")).as_bytes()).await;
@@ -105,7 +105,7 @@ pub async fn with_pod() -> (ApiServer, Arc<Mutex<Vec<PodStream>>>) {
     (api, asked)
 }
 
-/// What came back.
+/// A complete response.
 #[derive(Debug)]
 pub struct Reply {
     pub code: u16,
@@ -119,7 +119,7 @@ impl Reply {
     }
 }
 
-/// Asks as the admin; headers are `name: value` lines.
+/// Sends a request as the administrator. Headers are `name: value` lines.
 pub async fn ask(
     server: &ApiServer,
     method: &str,
@@ -130,7 +130,7 @@ pub async fn ask(
     ask_as(server, Some(User::new("admin", &["system:masters"])), method, path, headers, body).await
 }
 
-/// Asks as anybody, or as nobody.
+/// Sends a request as `user`, or unauthenticated.
 pub async fn ask_as(
     server: &ApiServer,
     user: Option<User>,

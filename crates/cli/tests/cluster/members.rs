@@ -1,5 +1,5 @@
-//! Three members without nodes, each a process of its own that nobody starts again: for tests that take a member's disk away.
-use super::{PATIENCE, any_kubectl, eventually, rutter, text};
+//! Test support: three unsupervised member processes without nodes, for tests that break a member's disk.
+use super::{TIMEOUT, any_kubectl, eventually, rutter, text};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -14,14 +14,14 @@ pub(crate) struct Members {
     mounts: Vec<PathBuf>,
 }
 
-/// A mount or another tool of the machine; its standard error if it fails.
+/// Runs a system tool such as `mount`. Returns its standard error if it fails.
 pub(crate) fn tool(line: &[&str]) -> Result<(), String> {
-    let output = Command::new(line[0]).args(&line[1..]).output().map_err(|why| format!("{line:?}: {why}"))?;
+    let output = Command::new(line[0]).args(&line[1..]).output().map_err(|error| format!("{line:?}: {error}"))?;
     if output.status.success() { Ok(()) } else { Err(format!("{line:?}: {}", text(&output.stderr))) }
 }
 
 impl Members {
-    /// Nothing runs yet: a test may mount what it wants below `home`.
+    /// Starts nothing yet, so that a test can first mount a member's directory.
     pub(crate) fn new(port: u16, flags: &[&str]) -> Self {
         let flags = flags.iter().map(|text| (*text).to_owned()).collect();
         let dir = tempfile::tempdir().expect("a directory");
@@ -36,13 +36,13 @@ impl Members {
         }
     }
 
-    /// A new member, let in by `by`.
+    /// Adds a new member through the member `by`.
     pub(crate) fn join(&mut self, name: &str, by: &str) {
         let made = self.rutter(by, &["token", "--role", "member"]);
         self.join_with(name, by, &made);
     }
 
-    /// A new member with the token of this answer, let in by `by`.
+    /// Adds a new member through `by`, with the token in the given response.
     pub(crate) fn join_with(&mut self, name: &str, by: &str, made: &Value) {
         let path = self.dir.path().join(format!("{name}.token"));
         std::fs::write(&path, made["token"].as_str().expect("a token")).expect("writes");
@@ -63,7 +63,7 @@ impl Members {
         format!("127.0.0.1:{}", self.port + number + offset)
     }
 
-    /// Mounts at the member's directory; taken away with the value.
+    /// Mounts a file system at the member's directory until `self` is dropped.
     pub(crate) fn mount(&mut self, name: &str, line: &[&str]) -> Result<(), String> {
         let home = self.home(name);
         std::fs::create_dir_all(&home).expect("a directory");
@@ -81,12 +81,12 @@ impl Members {
         self.start_with(name, &[]);
     }
 
-    fn said_path(&self, name: &str) -> PathBuf {
+    fn output_path(&self, name: &str) -> PathBuf {
         self.dir.path().join(format!("{name}.said"))
     }
 
     fn start_with(&mut self, name: &str, begin: &[&str]) {
-        let said = std::fs::File::create(self.said_path(name)).expect("a file");
+        let printed = std::fs::File::create(self.output_path(name)).expect("a file");
         let child = Command::new(rutter())
             .args(["control", "--name", name, "--api", &self.address(name, 0), "--link", &self.address(name, 100)])
             .arg("--dir")
@@ -94,8 +94,8 @@ impl Members {
             .args(&self.flags)
             .args(begin)
             .stdin(Stdio::null())
-            .stdout(said.try_clone().expect("a file"))
-            .stderr(said)
+            .stdout(printed.try_clone().expect("a file"))
+            .stderr(printed)
             .spawn()
             .expect("it starts");
         assert!(self.running.insert(name.to_owned(), child).is_none(), "{name} runs already");
@@ -105,45 +105,45 @@ impl Members {
         let config = self.config(name);
         eventually(&format!("{name} is ready"), || {
             let ended = self.ended(name);
-            assert!(ended.is_none(), "{name} ended with {ended:?}: {}", self.said(name));
+            assert!(ended.is_none(), "{name} ended with {ended:?}: {}", self.printed(name));
             let ready = config.exists() && self.try_kubectl(name, &["get", "--raw", "/readyz"], "").status.success();
             ready.then_some(())
         });
     }
 
-    /// The exit code, if it has ended by itself.
+    /// The exit code, if the member has exited.
     pub(crate) fn ended(&mut self, name: &str) -> Option<i32> {
         let status = self.running.get_mut(name)?.try_wait().expect("it can be asked")?;
         self.running.remove(name);
         Some(status.code().unwrap_or(-1))
     }
 
-    /// Waits until it has ended by itself with this exit code, told in one line; that line.
-    pub(crate) fn last_words(&mut self, name: &str, wanted: i32) -> String {
+    /// Waits for the member to exit with the expected code and exactly one error line, and returns that line.
+    pub(crate) fn await_failure(&mut self, name: &str, expected: i32) -> String {
         let code = eventually(&format!("{name} ends"), || self.ended(name));
-        let said = self.said(name);
-        assert_eq!(code, wanted, "{said}");
-        let mut words = said.lines().filter(|line| line.starts_with("rutter: "));
+        let printed = self.printed(name);
+        assert_eq!(code, expected, "{printed}");
+        let mut words = printed.lines().filter(|line| line.starts_with("rutter: "));
         let (line, more) = (words.next().expect("it says why").to_owned(), words.next());
         assert_eq!(more, None, "one line");
         line
     }
 
-    pub(crate) fn said(&self, name: &str) -> String {
-        std::fs::read_to_string(self.said_path(name)).unwrap_or_default()
+    pub(crate) fn printed(&self, name: &str) -> String {
+        std::fs::read_to_string(self.output_path(name)).unwrap_or_default()
     }
 
-    /// kill -9, or the signal to stop in order.
+    /// Stops the member with SIGKILL or SIGTERM.
     pub(crate) fn stop(&mut self, name: &str, kill: bool) {
         let mut child = self.running.remove(name).expect("it runs");
         let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
         let signal = if kill { nix::sys::signal::Signal::SIGKILL } else { nix::sys::signal::Signal::SIGTERM };
         nix::sys::signal::kill(pid, signal).expect("it can be told");
         let status = child.wait().expect("it ends");
-        assert!(kill || status.success(), "{name}: {status}: {}", self.said(name));
+        assert!(kill || status.success(), "{name}: {status}: {}", self.printed(name));
     }
 
-    /// Creates so many config maps of so many bytes each, asked of `by`; the names of those that were acknowledged.
+    /// Creates `count` ConfigMaps of `bytes` each through `by`, and returns the acknowledged names.
     pub(crate) fn create(&self, by: &str, prefix: &str, count: usize, bytes: usize) -> Vec<String> {
         let item = |number: usize| {
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("{prefix}-{number}")},
@@ -154,7 +154,7 @@ impl Members {
         text(&output.stdout).lines().map(|line| line.trim_start_matches("configmap/").to_owned()).collect()
     }
 
-    /// The names of all config maps that `by` knows of.
+    /// The names of all ConfigMaps, listed through `by`.
     pub(crate) fn names(&self, by: &str) -> Vec<String> {
         let output = self.try_kubectl(by, &["get", "configmaps", "-o", "name"], "");
         assert!(output.status.success(), "{}", text(&output.stderr));
@@ -163,16 +163,16 @@ impl Members {
 
     pub(crate) fn try_kubectl(&self, by: &str, arguments: &[&str], input: &str) -> Output {
         let mut command = Command::new("timeout");
-        command.arg(PATIENCE.as_secs().to_string()).arg(any_kubectl()).args(arguments);
+        command.arg(TIMEOUT.as_secs().to_string()).arg(any_kubectl()).args(arguments);
         command.env("KUBECONFIG", self.config(by)).env("HOME", self.dir.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("kubectl runs");
-        // It may end before it has read everything; then it says why.
+        // kubectl may exit before it reads all input; its output then has the error.
         let _ = child.stdin.take().expect("it was piped").write_all(input.as_bytes());
         child.wait_with_output().expect("kubectl ends")
     }
 
-    /// Runs a verb that asks `by`, with `--output json`; its answer.
+    /// Runs a `rutter` command against `by` and returns its JSON output.
     pub(crate) fn rutter(&self, by: &str, arguments: &[&str]) -> Value {
         let output = self.try_rutter(by, arguments);
         assert!(output.status.success(), "rutter {arguments:?}: {}{}", text(&output.stdout), text(&output.stderr));
@@ -185,7 +185,8 @@ impl Members {
         command.current_dir(self.dir.path()).output().expect("rutter runs")
     }
 
-    /// Waits until all of so many members are well and have the same hash at the same revision; that revision and hash.
+    /// Waits until `count` members are healthy and have the same hash at the same revision. Returns that revision and
+    /// hash.
     pub(crate) fn agree(&self, by: &str, count: usize) -> (u64, String) {
         eventually("the members agree", || {
             let output = self.try_rutter(by, &["status"]);
@@ -201,7 +202,7 @@ impl Members {
     }
 }
 
-/// `rutter replay` of a directory; its answer, or the one line that says why not.
+/// Runs `rutter replay` and returns its JSON output or its error.
 pub(crate) fn replay(home: &Path, more: &[&str]) -> Result<Value, String> {
     let mut command = Command::new(rutter());
     command.args(["replay", "--output", "json", "--dir"]).arg(home).args(more);
@@ -216,15 +217,15 @@ pub(crate) fn replay(home: &Path, more: &[&str]) -> Result<Value, String> {
 impl Drop for Members {
     fn drop(&mut self) {
         for (name, mut child) in std::mem::take(&mut self.running) {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
             if std::thread::panicking() {
-                eprintln!("--- {name}\n{}", self.said(&name));
+                eprintln!("--- {name}\n{}", self.printed(&name));
             }
         }
         for home in &self.mounts {
-            // Nothing can be done about one that stays.
+            // Best effort.
             let _ = tool(&["umount", "-l", &home.display().to_string()]);
         }
     }

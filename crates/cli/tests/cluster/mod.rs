@@ -1,4 +1,4 @@
-//! A real cluster for a test: `rutter up` with ports and a directory of its own, stock kubectl, and what else a user would run.
+//! Test support: a real `rutter up` with its own ports and directory, and stock kubectl.
 #![allow(dead_code, reason = "each test binary uses a part of it")]
 #![expect(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 pub(crate) mod members;
@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long anything may take before the test says so.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+/// The timeout of every wait in these tests.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Cluster {
     pub(crate) dir: tempfile::TempDir,
     pub(crate) port: u16,
     up: Option<Child>,
     arguments: Vec<String>,
-    /// The binary, if the user `nobody` runs it.
-    of_nobody: Option<PathBuf>,
+    /// A copy of the binary, if the cluster runs as the user `nobody`.
+    unprivileged_binary: Option<PathBuf>,
 }
 
-/// The user id that is nobody's by convention.
+/// The conventional uid of `nobody`.
 const NOBODY: u32 = 65_534;
 
 pub(crate) fn rutter() -> PathBuf {
@@ -35,12 +35,12 @@ pub(crate) fn kubectl_binary(minor: u32) -> Option<PathBuf> {
     Some(target.join(format!("tools/kubectl-1.{minor}"))).filter(|path| path.exists())
 }
 
-/// The newest kubectl there is; every test of a user's story needs one.
+/// The newest available kubectl.
 pub(crate) fn any_kubectl() -> PathBuf {
     [35, 32]
         .into_iter()
         .find_map(kubectl_binary)
-        .expect("kubectl is there: run scripts/kubectl-versions (make test does)")
+        .expect("kubectl is installed: run scripts/kubectl-versions (make test does)")
 }
 
 pub(crate) fn is_root() -> bool {
@@ -52,12 +52,12 @@ impl Cluster {
     pub(crate) fn start(port: u16, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let arguments = arguments.iter().map(|text| (*text).to_owned()).collect();
-        let mut cluster = Self { dir, port, up: None, arguments, of_nobody: None };
+        let mut cluster = Self { dir, port, up: None, arguments, unprivileged_binary: None };
         cluster.up();
         cluster
     }
 
-    /// As `start`, but by a user who is not root and owns nothing else.
+    /// As `start`, but as the unprivileged user `nobody`.
     pub(crate) fn start_as_nobody(port: u16) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let binary = dir.path().join("rutter");
@@ -65,17 +65,17 @@ impl Cluster {
         for path in [dir.path(), &binary] {
             std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).expect("given away");
         }
-        let mut cluster = Self { dir, port, up: None, arguments: Vec::new(), of_nobody: Some(binary) };
+        let mut cluster = Self { dir, port, up: None, arguments: Vec::new(), unprivileged_binary: Some(binary) };
         cluster.up();
         cluster
     }
 
-    /// The same command again.
+    /// Starts or resumes the cluster.
     pub(crate) fn up(&mut self) {
         let out = self.path("up.out");
         let file = File::create(&out).expect("a file");
-        let mut command = Command::new(self.of_nobody.clone().unwrap_or_else(rutter));
-        if self.of_nobody.is_some() {
+        let mut command = Command::new(self.unprivileged_binary.clone().unwrap_or_else(rutter));
+        if self.unprivileged_binary.is_some() {
             command.uid(NOBODY).gid(NOBODY);
         }
         let child = command
@@ -93,21 +93,21 @@ impl Cluster {
         let child = self.up.as_mut().expect("it was just started");
         let started = Instant::now();
         loop {
-            let said = std::fs::read_to_string(&out).unwrap_or_default();
-            if said.contains("The cluster is up") {
+            let printed = std::fs::read_to_string(&out).unwrap_or_default();
+            if printed.contains("The cluster is up") {
                 return;
             }
             let ended = child.try_wait().expect("it can be asked");
             assert!(
-                ended.is_none() && started.elapsed() < PATIENCE,
-                "rutter up: {said}\n{}",
+                ended.is_none() && started.elapsed() < TIMEOUT,
+                "rutter up: {printed}\n{}",
                 logs(&self.dir.path().join("home"))
             );
             std::thread::sleep(Duration::from_millis(100));
         }
     }
 
-    /// Ctrl-C.
+    /// Stops the cluster with SIGINT, as Ctrl-C does.
     pub(crate) fn stop(&mut self) {
         if let Some(mut up) = self.up.take() {
             let pid = nix::unistd::Pid::from_raw(i32::try_from(up.id()).expect("a pid"));
@@ -117,8 +117,7 @@ impl Cluster {
         }
     }
 
-    /// kill -9 of every process of this cluster whose verb is one of `verbs`, at once; how many there were. Shims and containers,
-    /// which are to outlive them, have other verbs.
+    /// Sends SIGKILL to this cluster's processes that run one of the given subcommands, and returns their number.
     pub(crate) fn kill(&mut self, verbs: &[&str]) -> usize {
         let home = self.home().display().to_string();
         let processes = std::fs::read_dir("/proc").expect("/proc").flatten();
@@ -133,7 +132,7 @@ impl Cluster {
         });
         let pids: Vec<i32> = of_this_cluster.collect();
         for pid in &pids {
-            // One may have ended by another's end.
+            // The process may have exited already.
             let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid), nix::sys::signal::Signal::SIGKILL);
         }
         if verbs.contains(&"up") {
@@ -154,7 +153,7 @@ impl Cluster {
         self.home().join("kubeconfig")
     }
 
-    /// Runs kubectl; its standard output. Panics with both outputs if it fails.
+    /// Runs kubectl and returns its standard output. Panics if it fails.
     pub(crate) fn kubectl(&self, arguments: &[&str]) -> String {
         let output = self.try_kubectl(&any_kubectl(), arguments);
         let (out, err) = (text(&output.stdout), text(&output.stderr));
@@ -164,12 +163,12 @@ impl Cluster {
 
     pub(crate) fn try_kubectl(&self, binary: &Path, arguments: &[&str]) -> Output {
         let mut command = Command::new("timeout");
-        command.arg(PATIENCE.as_secs().to_string()).arg(binary).args(arguments);
+        command.arg(TIMEOUT.as_secs().to_string()).arg(binary).args(arguments);
         command.env("KUBECONFIG", self.kubeconfig()).env("HOME", self.dir.path()).stdin(Stdio::null());
         command.output().expect("kubectl runs")
     }
 
-    /// Runs rutter with `--output json`; its answer.
+    /// Runs `rutter` and returns its JSON output.
     pub(crate) fn rutter(&self, arguments: &[&str]) -> Value {
         let mut command = Command::new(rutter());
         command
@@ -180,7 +179,7 @@ impl Cluster {
         let output = command.output().expect("rutter runs");
         assert!(output.status.success(), "rutter {arguments:?}: {}{}", text(&output.stdout), text(&output.stderr));
         serde_json::from_slice(&output.stdout)
-            .unwrap_or_else(|why| panic!("rutter {arguments:?}: {why}: {}", text(&output.stdout)))
+            .unwrap_or_else(|error| panic!("rutter {arguments:?}: {error}: {}", text(&output.stdout)))
     }
 
     /// `rutter status` as JSON.
@@ -188,7 +187,7 @@ impl Cluster {
         self.rutter(&["status", "--kubeconfig", &self.kubeconfig().display().to_string()])
     }
 
-    /// What `rutter status --output json` prints, if it gets an answer.
+    /// The output of `rutter status --output json`, if it succeeds.
     pub(crate) fn try_status(&self) -> Option<Vec<u8>> {
         let mut command = Command::new(rutter());
         command.args(["status", "--output", "json", "--kubeconfig"]).arg(self.kubeconfig());
@@ -215,7 +214,7 @@ impl Drop for Cluster {
         }
         if let Some(mut up) = self.up.take() {
             let pid = nix::unistd::Pid::from_raw(i32::try_from(up.id()).expect("a pid"));
-            // It may be gone; then there is nothing to stop.
+            // The process may have exited already.
             let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
             let _ = up.wait();
         }
@@ -223,7 +222,7 @@ impl Drop for Cluster {
     }
 }
 
-/// The last lines of each process's log: what one wants to see when a test fails.
+/// The last lines of each process's log, for failure messages.
 fn logs(home: &Path) -> String {
     let entries = std::fs::read_dir(home).into_iter().flatten().flatten();
     let logs =
@@ -236,7 +235,7 @@ fn logs(home: &Path) -> String {
     .collect()
 }
 
-/// (revision, hash) if so many members, and all that there are, have the same hash at one revision.
+/// The common (revision, hash), if the cluster has the expected number of members and they all agree.
 pub(crate) fn agreed(status: &Value, many: usize) -> Option<(u64, String)> {
     let members = status["members"].as_array()?;
     let hashes: Vec<(u64, &str)> = members
@@ -247,8 +246,8 @@ pub(crate) fn agreed(status: &Value, many: usize) -> Option<(u64, String)> {
     (hashes.len() == many && hashes.iter().all(|hash| hash == first)).then(|| (first.0, first.1.to_owned()))
 }
 
-/// Processes with this in their environment.
-pub(crate) fn marked(mark: &str) -> usize {
+/// Counts the processes whose environment contains `mark`.
+pub(crate) fn count_marked_processes(mark: &str) -> usize {
     let processes = std::fs::read_dir("/proc").expect("/proc").flatten().map(|process| process.path().join("environ"));
     let environments = processes.filter_map(|environment| std::fs::read(environment).ok());
     environments.filter(|all| all.split(|byte| *byte == 0).any(|one| one == mark.as_bytes())).count()
@@ -258,14 +257,14 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Waits until `check` gives something; panics with `what` if it never does.
+/// Polls until `check` returns a value. Panics with `what` on timeout.
 pub(crate) fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(found) = check() {
             return found;
         }
-        assert!(started.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}");
+        assert!(started.elapsed() < TIMEOUT, "{what}: not within {TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(200));
     }
 }

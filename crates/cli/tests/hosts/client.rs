@@ -1,6 +1,6 @@
-//! One client of real members over HTTPS: one member at a time, the next when it fails. It writes down what it asked and what it was told,
-//! as simulated clients do, and judges nothing.
-use crate::client::{Connection, Target};
+//! An HTTPS client that moves to the next member after a failure. It records requests and responses in the same form as
+//! simulated clients.
+use crate::client::{ApiClient, Connection};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::Method;
@@ -14,42 +14,42 @@ use std::time::Duration;
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// What all clients share.
+/// The records and stop flags shared by all clients.
 #[derive(Default)]
-pub(crate) struct Record {
+pub(crate) struct Recording {
     pub(crate) speech: Speech,
     pub(crate) watches: Watches,
-    /// Clients end.
-    pub(crate) over: AtomicBool,
-    /// Watchers end.
-    pub(crate) watched: AtomicBool,
+    /// Stops the clients.
+    pub(crate) stop_clients: AtomicBool,
+    /// Stops the watchers.
+    pub(crate) stop_watchers: AtomicBool,
     /// Writes that each member has acknowledged.
     pub(crate) acknowledged: [AtomicU64; 3],
-    /// Requests without an answer that says what became of them.
+    /// Requests whose outcome is unknown.
     pub(crate) unknown: AtomicU64,
 }
 
-impl Record {
+impl Recording {
     pub(crate) fn acknowledged(&self) -> [u64; 3] {
         [0, 1, 2].map(|member: usize| self.acknowledged[member].load(Ordering::SeqCst))
     }
 }
 
 pub(crate) struct Client {
-    members: Arc<[Target]>,
+    members: Arc<[ApiClient]>,
     turn: usize,
     pub(crate) number: usize,
     connection: Option<Connection>,
-    pub(crate) record: Arc<Record>,
+    pub(crate) record: Arc<Recording>,
 }
 
 impl Client {
-    pub(crate) fn new(members: &Arc<[Target]>, number: usize, record: &Arc<Record>) -> Self {
+    pub(crate) fn new(members: &Arc<[ApiClient]>, number: usize, record: &Arc<Recording>) -> Self {
         Self { members: members.clone(), turn: number, number, connection: None, record: record.clone() }
     }
 
-    /// Goes to another member from now on.
-    pub(crate) fn turn(&mut self) {
+    /// Switches to the next member.
+    pub(crate) fn switch_member(&mut self) {
         self.connection = None;
         self.turn += 1;
     }
@@ -61,7 +61,7 @@ impl Client {
         }
     }
 
-    /// Asks once: the code and the answer, `None` if it is not known what became of it.
+    /// Sends one request and returns the code and body; `None` if the outcome is unknown.
     pub(crate) async fn ask(&mut self, method: &str, path: &str, body: Value) -> Option<(u16, Value)> {
         let name = body["metadata"]["name"].as_str().map(str::to_owned);
         let bytes = (!body.is_null()).then(|| Bytes::from(body.to_string()));
@@ -72,11 +72,11 @@ impl Client {
             let (code, bytes) = connection.call(word, path, bytes).await.ok()?;
             Some((connection, code, serde_json::from_slice::<Value>(&bytes).ok()?))
         });
-        let told = asking.await.flatten();
+        let response = asking.await.flatten();
         let end = rt::now();
-        let Some((connection, code, answer)) = told.filter(|(_, code, _)| *code < 500) else {
+        let Some((connection, code, answer)) = response.filter(|(_, code, _)| *code < 500) else {
             self.record.unknown.fetch_add(1, Ordering::SeqCst);
-            self.turn();
+            self.switch_member();
             return None;
         };
         self.connection = Some(connection);
@@ -89,7 +89,7 @@ impl Client {
         Some((code, answer))
     }
 
-    /// Lists once and then watches all of a resource, from where it was when a connection broke, until nobody is there any more.
+    /// Lists a resource, then watches it and resumes after each disconnect, until the watchers are stopped.
     pub(crate) async fn watch(mut self, resource: &'static str) {
         let path = format!("/api/v1/{resource}");
         let from = loop {
@@ -100,7 +100,7 @@ impl Client {
         };
         let number = self.record.watches.begin(Watched { resource, from, ..Watched::default() });
         let mut at = from;
-        while !self.record.watched.load(Ordering::SeqCst) {
+        while !self.record.stop_watchers.load(Ordering::SeqCst) {
             let opened = rt::timeout(ANSWER_MAX, async {
                 let mut connection = self.connect().await?;
                 let path = format!("{path}?watch=1&allowWatchBookmarks=true&resourceVersion={at}");
@@ -111,12 +111,12 @@ impl Client {
                 self.record.watches.with(|all| all[number].connections += 1);
                 self.follow(number, body, &mut at).await;
             }
-            self.turn();
+            self.switch_member();
             rt::sleep(PAUSE).await;
         }
     }
 
-    /// One connection, until it breaks or says nothing for a while.
+    /// Reads one watch connection until it fails or is idle.
     async fn follow(&self, number: usize, mut body: hyper::body::Incoming, at: &mut u64) {
         let mut text = Vec::new();
         while let Some(Some(Ok(frame))) = rt::timeout(ANSWER_MAX, body.frame()).await {

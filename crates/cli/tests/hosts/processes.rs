@@ -1,6 +1,6 @@
-//! Three members and three agents, each a process of the built binary on a host of its own, started as README starts them on machines of
-//! their own. All end with the value, and what their pods left ends too.
-use super::ground::Ground;
+//! Three members and three agents, each a process on its own host, started as the README describes. Dropping the value
+//! kills them and purges their pods.
+use super::topology::Topology;
 use crate::cluster::{eventually, rutter, text};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -12,20 +12,20 @@ use std::process::{Child, Command, Stdio};
 
 pub(crate) const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
 pub(crate) const NODES: [&str; 3] = ["n1", "n2", "n3"];
-/// The host of clients and of whoever asks for the status.
+/// The host on which clients and `rutter` commands run.
 pub(crate) const CLIENTS: &str = "c";
 
 pub(crate) struct Processes<'a> {
-    pub(crate) ground: &'a Ground,
+    pub(crate) topology: &'a Topology,
     dir: tempfile::TempDir,
     running: BTreeMap<&'static str, Child>,
 }
 
 impl<'a> Processes<'a> {
-    /// A cluster of which everybody is there.
-    pub(crate) fn found(ground: &'a Ground) -> Self {
+    /// Founds a cluster and joins all members and nodes.
+    pub(crate) fn found(topology: &'a Topology) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let mut processes = Self { ground, dir, running: BTreeMap::new() };
+        let mut processes = Self { topology, dir, running: BTreeMap::new() };
         processes.begin("m1", &["--found".into()]);
         for (name, role, known) in
             [("m2", "member", 1), ("m3", "member", 2), ("n1", "node", 3), ("n2", "node", 3), ("n3", "node", 3)]
@@ -47,43 +47,43 @@ impl<'a> Processes<'a> {
         self.home(name).join("admin.kubeconfig")
     }
 
-    /// Link addresses of so many members.
+    /// The link addresses of the first `many` members.
     fn links(&self, many: usize) -> String {
-        MEMBERS[..many].iter().map(|name| format!("{}:6543", self.ground.address(name))).collect::<Vec<_>>().join(",")
+        MEMBERS[..many].iter().map(|name| format!("{}:6543", self.topology.address(name))).collect::<Vec<_>>().join(",")
     }
 
-    fn said_path(&self, name: &str) -> PathBuf {
+    fn output_path(&self, name: &str) -> PathBuf {
         self.dir.path().join(format!("{name}.said"))
     }
 
-    /// Everything that its processes have printed.
-    pub(crate) fn said(&self, name: &str) -> String {
-        std::fs::read_to_string(self.said_path(name)).unwrap_or_default()
+    /// The combined output of all runs of this process.
+    pub(crate) fn printed(&self, name: &str) -> String {
+        std::fs::read_to_string(self.output_path(name)).unwrap_or_default()
     }
 
     fn begin(&mut self, name: &'static str, more: &[String]) {
         self.start(name, more);
         eventually(&format!("{name} serves"), || {
             let ended = self.running.get_mut(name)?.try_wait().expect("it can be asked");
-            let said = self.said(name);
-            assert_eq!(ended, None, "{said}");
-            (said.contains("serves the API") || said.contains("runs pods")).then_some(())
+            let printed = self.printed(name);
+            assert_eq!(ended, None, "{printed}");
+            (printed.contains("serves the API") || printed.contains("runs pods")).then_some(())
         });
     }
 
-    /// Starts it: with words of its first start, or from its directory.
+    /// Starts a process. `more` has the extra arguments of a first start.
     pub(crate) fn start(&mut self, name: &'static str, more: &[String]) {
-        let said = File::options().append(true).create(true).open(self.said_path(name)).expect("a file");
+        let printed = File::options().append(true).create(true).open(self.output_path(name)).expect("a file");
         let mut command = Command::new(rutter());
         if MEMBERS.contains(&name) {
-            let address = self.ground.address(name);
+            let address = self.topology.address(name);
             command.args(["control", "--api", &format!("{address}:6443"), "--link", &format!("{address}:6543")]);
         } else {
             command.args(["node", "--runtime", "process"]);
         }
         command.args(["--name", name, "--dir"]).arg(self.home(name)).args(more).env_remove("KUBECONFIG");
-        command.stdin(Stdio::null()).stdout(said.try_clone().expect("a file")).stderr(said);
-        let child = self.ground.run(name, move || command.spawn()).expect("it starts");
+        command.stdin(Stdio::null()).stdout(printed.try_clone().expect("a file")).stderr(printed);
+        let child = self.topology.run(name, move || command.spawn()).expect("it starts");
         assert!(self.running.insert(name, child).is_none(), "{name} runs already");
     }
 
@@ -92,28 +92,27 @@ impl<'a> Processes<'a> {
         kill(pid, signal).expect("it can be told");
     }
 
-    /// kill -9, or the signal to stop in order.
+    /// Sends the signal and waits for the process to exit.
     pub(crate) fn stop(&mut self, name: &str, signal: Signal) {
         self.signal(name, signal);
         let status = self.running.remove(name).expect("it runs").wait().expect("it ends");
-        assert!(signal == Signal::SIGKILL || status.success(), "{name}: {status}: {}", self.said(name));
+        assert!(signal == Signal::SIGKILL || status.success(), "{name}: {status}: {}", self.printed(name));
     }
 
-    /// What a verb prints that asks whichever member answers.
+    /// Runs a `rutter` command against the first member that responds, and returns its JSON output.
     pub(crate) fn ask(&self, verb: &[&str]) -> Option<Value> {
         let of = |name: &&str| {
             let mut command = Command::new("timeout");
             command.arg("10").arg(rutter()).args(verb).args(["--output", "json", "--kubeconfig"]);
             command.arg(self.kubeconfig(name)).current_dir(self.dir.path());
-            let output = self.ground.run(CLIENTS, move || command.output()).expect("rutter runs");
+            let output = self.topology.run(CLIENTS, move || command.output()).expect("rutter runs");
             output.status.success().then(|| serde_json::from_slice(&output.stdout).expect("JSON"))
         };
         MEMBERS.iter().filter(|name| self.kubeconfig(name).exists()).find_map(of)
     }
 
-    /// Who leads.
     pub(crate) fn leader(&self) -> &'static str {
-        eventually("somebody leads", || {
+        eventually("there is a leader", || {
             let status = self.ask(&["status"])?;
             MEMBERS.into_iter().find(|name| status["leader"] == *name)
         })
@@ -123,12 +122,12 @@ impl<'a> Processes<'a> {
 impl Drop for Processes<'_> {
     fn drop(&mut self) {
         for (name, mut child) in std::mem::take(&mut self.running) {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
             if std::thread::panicking() {
-                let said = self.said(name);
-                let lines: Vec<&str> = said.lines().collect();
+                let printed = self.printed(name);
+                let lines: Vec<&str> = printed.lines().collect();
                 eprintln!("--- {name}\n{}", lines[lines.len().saturating_sub(20)..].join("\n"));
             }
         }

@@ -1,5 +1,5 @@
-//! Who may do what by the roles and bindings of a view: they are read once, and a changed one again before the next question is answered.
-//! It is asked with a view and never looks for one itself.
+//! The RBAC authorizer. It keeps an index of roles and bindings, and updates it incrementally to the caller's view
+//! before each decision.
 use crate::identity::User;
 use api::authorization::AuthorizationAttributes;
 use api::object::Object;
@@ -12,17 +12,17 @@ use store::view::{ResourceSubset, View};
 
 const RESOURCES: [&str; 4] = [CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS, ROLES, ROLE_BINDINGS];
 
-/// The roles and bindings of the view that was last asked about, ready to be asked.
+/// Caches the roles and bindings of the most recently used view.
 #[derive(Debug, Default)]
 pub struct RbacAuthorizer(RwLock<Policy>);
 
 #[derive(Debug, Default)]
 struct Policy {
-    /// What it was read from.
+    /// The objects from which the index was built.
     part: ResourceSubset,
     /// By namespace and name; ClusterRoles have no namespace.
     roles: BTreeMap<Box<str>, BTreeMap<Box<str>, Arc<[Rule]>>>,
-    /// By the namespace they hold in: what ClusterRoleBindings give stands under none.
+    /// By namespace; ClusterRoleBindings are under the empty namespace.
     grants: BTreeMap<Box<str>, Subjects>,
 }
 
@@ -32,7 +32,7 @@ struct Subjects {
     groups: BTreeMap<Box<str>, Vec<Grant>>,
 }
 
-/// That a binding gives a role to one of its subjects.
+/// One subject's role from one binding.
 #[derive(Debug)]
 struct Grant {
     binding: Box<str>,
@@ -41,7 +41,7 @@ struct Grant {
     reason: Arc<str>,
 }
 
-/// The rules somebody has in a namespace, and which roles they are bound to that are not there.
+/// A user's rules in a namespace, and messages about bound roles that do not exist.
 #[derive(Debug, Default)]
 pub struct EffectiveRules {
     pub rules: Vec<Rule>,
@@ -49,15 +49,15 @@ pub struct EffectiveRules {
 }
 
 impl RbacAuthorizer {
-    /// The binding that allows it.
+    /// Returns a description of the binding that allows the request.
     ///
     /// # Errors
-    /// What a refusal should say; mostly nothing.
+    /// The reason for the denial; usually empty.
     pub fn decide(&self, view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> Result<Arc<str>, String> {
         self.with(view, |policy| policy.decide(user, attempt))
     }
 
-    /// Whether `user` may do it in some namespace.
+    /// Whether the request would be allowed in at least one namespace.
     #[must_use]
     pub fn anywhere(&self, view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> bool {
         self.with(view, |policy| {
@@ -66,7 +66,7 @@ impl RbacAuthorizer {
         })
     }
 
-    /// All that `user` has in `namespace`; in none, only what holds everywhere.
+    /// All rules of `user` in `namespace`; only the cluster-wide rules if it is empty.
     #[must_use]
     pub fn held(&self, view: &View, user: &User, namespace: &str) -> EffectiveRules {
         self.with(view, |policy| {
@@ -91,7 +91,7 @@ impl RbacAuthorizer {
         let poisoned = self.0.is_poisoned();
         let mut policy = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if poisoned {
-            // Whoever changed it did not come to the end.
+            // A panic interrupted an update: rebuild the index.
             *policy = Policy::default();
             self.0.clear_poison();
         }
@@ -101,7 +101,7 @@ impl RbacAuthorizer {
 }
 
 impl Policy {
-    /// Reads what is different in `view`, be it newer or older.
+    /// Updates the index to `view`, which may be newer or older.
     fn follow(&mut self, view: &View) {
         let part = view.part(&RESOURCES);
         let old = std::mem::replace(&mut self.part, part.clone());
@@ -159,7 +159,7 @@ impl Policy {
         }
     }
 
-    /// What `user` is given everywhere, then what in `namespace`: where it holds, and the grant.
+    /// The user's cluster-wide grants, then those in `namespace`, each with its scope.
     fn grants<'a>(&'a self, user: &'a User, namespace: &'a str) -> impl Iterator<Item = (&'a str, &'a Grant)> {
         let scopes = [Some(""), Some(namespace).filter(|namespace| !namespace.is_empty())];
         scopes.into_iter().flatten().flat_map(move |scope| {
@@ -189,7 +189,6 @@ impl Policy {
     }
 }
 
-/// Whether one of `rules` allows it.
 #[must_use]
 pub fn any_allows(rules: &[Rule], attempt: &AuthorizationAttributes<'_>) -> bool {
     let AuthorizationAttributes { verb, group, resource, subresource, name, path, .. } = *attempt;
@@ -213,7 +212,7 @@ impl Subjects {
     }
 }
 
-/// To whom a binding gives its role, and what is said of it.
+/// The subjects of a binding, each with Kubernetes' "allowed by" message.
 fn grants(object: &Object, binding: &Value) -> Vec<(Subject, Arc<str>)> {
     let (namespace, name) = (&*object.key.namespace, &*object.key.name);
     let role = &binding["roleRef"];
@@ -252,7 +251,7 @@ fn absent(grant: &Grant) -> String {
     format!("{kind}.{GROUP} {:?} not found", grant.role)
 }
 
-/// Roles that are not there, in the words of Kubernetes; empty if there are none.
+/// Kubernetes' message about missing roles; empty if none is missing.
 fn told(mut missing: Vec<String>) -> String {
     missing.dedup();
     match &missing[..] {

@@ -1,5 +1,5 @@
-//! Nobody gives what they do not have: who writes a role or a binding must have its permissions, or be allowed to `escalate` or `bind`.
-//! It judges objects on their way into the log; who may write roles at all was judged before.
+//! Privilege escalation prevention: a user who writes a role or binding must have all permissions that it grants, or
+//! the verb `escalate` or `bind`.
 use crate::authorization;
 use crate::identity::MASTERS;
 use crate::request::resource::ResourceRequest;
@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
 use store::view::View;
 
 /// # Errors
-/// 403 that names what is missing; 404 for a binding of a role that is not there.
+/// 403 that lists the missing permissions; 404 if the bound role does not exist.
 pub fn create(call: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
     judge(call, view, None, new)
 }
 
 /// # Errors
-/// As `create`. What the garbage collector changes (owners and finalizers) is no new grant.
+/// As `create`. Changes to owners and finalizers, as the garbage collector makes them, are always allowed.
 pub fn update(call: &ResourceRequest, view: &View, old: &Value, new: &Value) -> Result<(), Status> {
     if concerned(call).is_none() || only_kept_by(old, new) {
         return Ok(());
@@ -33,7 +33,7 @@ fn concerned(call: &ResourceRequest) -> Option<&str> {
     (ours && call.target.subresource.is_empty() && !call.user.in_group(MASTERS)).then_some(resource)
 }
 
-/// Whether nothing but owners, finalizers and the notes of who wrote what differs.
+/// Whether only owners, finalizers, managed fields and the resource version differ.
 fn only_kept_by(old: &Value, new: &Value) -> bool {
     let stripped = |value: &Value| {
         let mut value = value.clone();
@@ -84,14 +84,14 @@ fn allowed(call: &ResourceRequest, view: &View, attempt: &AuthorizationAttribute
     authorization::authorize_at(&call.room, view, &call.user, attempt).is_ok()
 }
 
-/// The author of a binding is allowed to bind that role, or has what it gives.
+/// Checks that the user may `bind` the role or has all its permissions.
 fn binding(call: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
     let namespace = call.target.namespace.as_str();
     let text = |member: &str| new["roleRef"][member].as_str().unwrap_or_default();
     let (resource, plural, of) = match text("kind") {
         "ClusterRole" => (CLUSTER_ROLES, "clusterroles", ""),
         "Role" => (ROLES, "roles", namespace),
-        // Validation says what is wrong with it.
+        // Validation rejects other kinds.
         _ => return Ok(()),
     };
     let bind = AuthorizationAttributes {
@@ -111,7 +111,7 @@ fn binding(call: &ResourceRequest, view: &View, new: &Value) -> Result<(), Statu
 }
 
 /// # Errors
-/// 403 if the user does not have all of `rules` where the call is made.
+/// 403 if the user does not have all of `rules` in the request's namespace.
 fn held(call: &ResourceRequest, view: &View, new: &Value, rules: &[Rule]) -> Result<(), Status> {
     let held = call.room.policies.held(view, &call.user, &call.target.namespace);
     let missing = missing(&held.rules, rules);

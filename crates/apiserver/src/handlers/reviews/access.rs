@@ -1,4 +1,4 @@
-//! May somebody do something: answered by the very function that lets requests in (authorization.k8s.io/v1).
+//! Access reviews (authorization.k8s.io/v1), evaluated by the same authorizers as real requests.
 use crate::authorization;
 use crate::authorization::history;
 use crate::identity::User;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The status of a Self-, Local- or SubjectAccessReview.
 ///
 /// # Errors
-/// 422 for neither or both kinds of attributes, for nobody, or for another namespace than the review's.
+/// 422 unless the review has exactly one kind of attributes, a subject, and a matching namespace.
 pub(super) async fn answer(call: &ResourceRequest, review: &mut Value) -> Result<Value, Status> {
     let (own, local) = match &*call.kind.kind {
         "SelfSubjectAccessReview" => (true, false),
@@ -79,7 +79,7 @@ fn subject(spec: &Value) -> User {
     }
 }
 
-/// What a field selector demands, be it one text or a list of requirements.
+/// The equality terms of a field selector, from `rawSelector` or `requirements`.
 fn selected(selector: &Value) -> Vec<(String, String)> {
     let raw = crate::authorization::attributes::demanded(selector["rawSelector"].as_str());
     let requirements = selector["requirements"].as_array().into_iter().flatten().filter_map(|requirement| {
@@ -129,7 +129,7 @@ fn validate(call: &ResourceRequest, review: &Value, own: bool, local: bool) -> R
     if problems.causes.is_empty() { Ok(()) } else { Err(metadata::invalid(&call.kind, "", problems.causes)) }
 }
 
-/// A selector is one text or requirements, not both and not neither.
+/// A selector must have exactly one of `rawSelector` and `requirements`.
 fn selector(selector: &Value, path: &str, problems: &mut FieldErrors) {
     if !selector.is_object() {
         return;

@@ -1,4 +1,5 @@
-//! What may I do in a namespace: the rules of the roles that I am bound to. What a node may do is not told: it hangs on its pods.
+//! SelfSubjectRulesReview: the user's RBAC rules in a namespace. The Node authorizer's permissions depend on pods and
+//! are not listed.
 use crate::authorization::history;
 use crate::read::consistency;
 use crate::request::resource::ResourceRequest;

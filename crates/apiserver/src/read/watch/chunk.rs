@@ -1,10 +1,9 @@
-//! What is written to a watcher at once: one frame as it is, shared with others, or several joined. It knows no frame's meaning.
+//! Collects the events for one write to a watcher. A single event is shared without copying.
 use bytes::Bytes;
 
-/// Frames on their way.
 #[derive(Default)]
 pub(super) struct Piece {
-    /// The first, as long as it is the only one.
+    /// The only event so far.
     one: Bytes,
     many: Vec<u8>,
 }
@@ -18,7 +17,7 @@ impl Piece {
         }
     }
 
-    /// Where more is written after what is there.
+    /// The buffer to which further events are appended.
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
         let one = std::mem::take(&mut self.one);
         self.many.extend_from_slice(&one);

@@ -1,5 +1,4 @@
-//! The end of a watch of a custom kind: when its definition goes, or says something else, whoever watches it must begin anew, as in Kubernetes.
-//! It looks at the definition alone.
+//! Detects when a CustomResourceDefinition is changed or deleted. As in Kubernetes, watches of its kind then end.
 use crate::request::resource::ResourceRequest;
 use crate::state::DEFINITIONS;
 use api::object::Object;
@@ -8,11 +7,11 @@ use api::watch_event::{EventType, WatchEvent};
 use consensus::Watch;
 use store::watch::WatchFilter;
 
-/// Follows the definition of one kind.
+/// Watches the definition of one kind.
 pub(super) struct Definition {
-    /// `None`: the kind never ends, for it is built in or of the past.
+    /// `None` for built-in kinds and under `/asof/`, where the definition cannot change.
     watch: Option<Watch>,
-    /// It ended before it was watched.
+    /// The revision of the change, once it is known.
     ended: Option<Revision>,
 }
 
@@ -24,16 +23,16 @@ impl Definition {
         }
         let view = call.room.member().view();
         let now = call.room.kinds(&view).get(&kind.group, &kind.version, &kind.plural).map(|now| now.defined);
-        // A definition has the name under which its objects are stored.
+        // A definition's name equals the resource name of its objects.
         let (resource, name) = (Some(DEFINITIONS.into()), Some((*kind.resource).into()));
         let interest = WatchFilter { resource, name, ..WatchFilter::default() };
-        // What cannot be followed is taken for ended: the client asks again.
+        // If the definition cannot be watched, end the watch; the client will reconnect.
         let watch = call.room.member().watch(interest, view.revision()).ok().filter(|_| now == Some(kind.defined));
         let ended = watch.is_none().then(|| view.revision());
         Self { watch, ended }
     }
 
-    /// The revision at which the kind ended. Waits for ever for one that does not end; may be dropped while it waits.
+    /// Waits for the revision at which the definition changes. Cancel-safe.
     pub(super) async fn end(&mut self) -> Revision {
         loop {
             if let Some(ended) = self.ended {
@@ -49,7 +48,7 @@ impl Definition {
     }
 }
 
-/// Whether the kind is another afterwards. What a status says beside the accepted names changes nothing.
+/// Whether the event deletes the definition or changes its spec or accepted names.
 fn ends(event: &WatchEvent) -> bool {
     let says = |object: &Object| {
         let mut value = object.value();

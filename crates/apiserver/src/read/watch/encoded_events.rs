@@ -1,15 +1,15 @@
-//! Frames of watches that were made once and are given to all who watch in the same form. They are kept for those who are about to ask, not
-//! for ever: a bounded number of bytes a form. It knows neither objects nor forms.
+//! Caches encoded watch events, so that an event is encoded once for all watchers that use the same format. Each
+//! format's cache is bounded in entries and bytes.
 use crate::limits::{FRAMES_BYTES_MAX, FRAMES_MAX};
 use api::revision::Revision;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-/// Which frame: of which revision, what happened then, and the second it was made in where it tells ages (else 0).
+/// The revision, the event type, and for tables (which show ages) the current second; otherwise 0.
 pub type Which = (Revision, &'static str, u64);
 
-/// The newest frames in one form.
+/// The most recent events in one format.
 #[derive(Debug, Default)]
 pub struct EncodedEvents {
     kept: Mutex<Kept>,
@@ -22,10 +22,10 @@ struct Kept {
 }
 
 impl EncodedEvents {
-    /// The frame, made by the first who asks for it; others who ask meanwhile wait for that one.
+    /// Returns the encoded event. The first caller encodes it while concurrent callers wait.
     pub fn get(self: &Arc<Self>, which: Which, make: impl FnOnce() -> Bytes) -> Bytes {
         if Arc::strong_count(self) < 2 {
-            // Nobody else watches in this form.
+            // No other watcher uses this format.
             return make();
         }
         let slot = lock(&self.kept).frames.entry(which).or_default().clone();
@@ -42,27 +42,27 @@ impl EncodedEvents {
 }
 
 impl Kept {
-    /// Counts a frame that was just made, and lets the oldest go.
+    /// Accounts for a newly encoded event and evicts the oldest ones.
     fn count(&mut self, which: &Which, slot: &Arc<OnceLock<Bytes>>, bytes: usize) {
         if self.frames.get(which).is_some_and(|kept| Arc::ptr_eq(kept, slot)) {
             self.bytes += bytes;
         }
         while self.frames.len() > FRAMES_MAX || self.bytes > FRAMES_BYTES_MAX {
             let Some((_, gone)) = self.frames.pop_first() else { return };
-            // One that is still being made was not counted.
+            // An event that is still being encoded has not been counted.
             self.bytes = self.bytes.saturating_sub(gone.get().map_or(0, Bytes::len));
         }
     }
 }
 
-/// The forms that are watched in at this moment.
+/// One cache for each format that has an open watch.
 #[derive(Debug, Default)]
 pub struct EncodedEventCache {
     forms: Mutex<BTreeMap<String, Weak<EncodedEvents>>>,
 }
 
 impl EncodedEventCache {
-    /// The frames in the form called `name`, shared with all who hold them now.
+    /// Returns the shared cache of the format `name`.
     #[must_use]
     pub fn of(&self, name: String) -> Arc<EncodedEvents> {
         let mut forms = lock(&self.forms);
@@ -91,7 +91,7 @@ mod tests {
         assert!(Arc::ptr_eq(&one, &other) && !Arc::ptr_eq(&one, &forms.of("b".into())));
         let which = (Revision(7), "ADDED", 0);
         let first = one.get(which, || Bytes::from_static(b"x"));
-        assert_eq!(other.get(which, || unreachable!("it is kept")), first);
+        assert_eq!(other.get(which, || unreachable!("the event is cached")), first);
         for revision in 8..20 {
             one.get((Revision(revision), "ADDED", 0), || vec![0; FRAMES_BYTES_MAX / 4].into());
         }
@@ -108,6 +108,6 @@ mod tests {
         assert!(lock(&one.kept).frames.is_empty());
         drop(one);
         drop(forms.of("b".into()));
-        assert_eq!(lock(&forms.forms).len(), 1, "what nobody watches is forgotten");
+        assert_eq!(lock(&forms.forms).len(), 1, "unused formats are removed");
     }
 }

@@ -1,5 +1,5 @@
-//! Makes the frames of a watch: one JSON object a line, or protobuf with a length before each. What is one for all who watch in the same
-//! form is made once (`frames`). It waits for nothing.
+//! Encodes watch events as JSON lines or length-prefixed protobuf. Watchers with the same format share the result
+//! through `encoded_events`.
 use crate::encoding::negotiation::ResponseFormat;
 use crate::encoding::object::{Include, ProtobufEncoder, VersionEncoder, partial, row};
 use crate::http::request::text_of;
@@ -14,10 +14,10 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Marks the bookmark after the present state, KEP-3157.
+/// Marks the bookmark after the initial events (KEP-3157).
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
-/// Writes for one watcher.
+/// The encoder of one watcher.
 pub(super) struct Writer {
     form: ResponseFormat,
     kind: Arc<Kind>,
@@ -27,13 +27,13 @@ pub(super) struct Writer {
     frames: Arc<EncodedEvents>,
     /// A table's columns are sent with the first frame only.
     headed: bool,
-    /// The moment at which ages are told, if it is a past one.
+    /// Under `/asof/`, the time to which ages are relative.
     moment: Option<Millis>,
 }
 
 impl Writer {
     /// # Errors
-    /// 400 for an unknown `includeObject`, 500 for a kind without the form that was promised.
+    /// 400 for an unknown `includeObject`, 500 if the kind does not support the negotiated format.
     pub(super) fn of(call: &ResourceRequest) -> Result<Self, Status> {
         let (form, kind, include) = (call.form, call.kind.clone(), Include::of(call)?);
         let envelopes = matches!(form, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf)
@@ -52,13 +52,14 @@ impl Writer {
         })
     }
 
-    /// Writes an object of the present state.
+    /// Encodes one of the initial events.
     pub(super) fn object(&mut self, buffer: &mut Vec<u8>, what: &str, object: &Object) {
         let headed = std::mem::replace(&mut self.headed, true);
         self.write(buffer, what, object, headed);
     }
 
-    /// The frame of an event, shared with all who watch so. A revision changed one object, so it and `what` say which frame is meant.
+    /// Encodes an event through the shared cache. Each revision changes one object, so revision and event type identify
+    /// the event.
     pub(super) fn event(&mut self, what: &'static str, object: &Object) -> Bytes {
         let headed = std::mem::replace(&mut self.headed, true);
         let make = |headed| {
@@ -131,13 +132,13 @@ impl Writer {
     }
 }
 
-/// What a frame takes beside its object, about.
+/// Approximate size of an event without its object.
 const FRAME_BYTES: usize = 64;
 
-/// One frame of protobuf. An object that cannot be read was never written by us; the watch goes on without it.
+/// Appends one protobuf event. Encoding a stored object should never fail; if it does, the event is skipped.
 fn framed(buffer: &mut Vec<u8>, what: &str, envelope: Result<Vec<u8>, Status>) {
     match envelope {
         Ok(envelope) => encode::event(buffer, what, &envelope),
-        Err(why) => tracing::error!(%why, "an object was left out of a watch"),
+        Err(why) => tracing::error!(%why, "cannot encode an object as protobuf; skipping its watch event"),
     }
 }

@@ -1,0 +1,135 @@
+//! `rutter bench`: benchmarks of the log, the API, watches, DNS, failover and state size. They report numbers and have
+//! no pass or fail result.
+mod api;
+mod api_suite;
+mod cluster;
+mod dns;
+mod etcd;
+mod failover;
+mod log;
+mod measure;
+mod operation;
+mod process;
+mod scratch;
+mod server;
+mod server_cpu;
+mod state;
+mod user;
+mod watch;
+
+use crate::commands::replay::{self, Replay};
+use crate::failure::{Failure, Output};
+use crate::output;
+use cluster::Cluster;
+use scratch::ScratchDir;
+use serde_json::Value;
+use std::path::Path;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Bench {
+    /// Measures writes to the log of three members, without HTTP; optionally compared with etcd.
+    Log(log::LogBench),
+    /// Measures requests and watches against any Kubernetes API server.
+    Api(api_suite::ApiBench),
+    /// Measures queries to one node's DNS server.
+    Dns(dns::Dns),
+    /// Kills members repeatedly under load, and reports write pauses and any lost writes or events.
+    Failover(Failover),
+    /// Measures memory, disk use and restart time with many objects.
+    State(State),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct State {
+    /// Number of objects to create.
+    #[arg(long, default_value_t = 100_000)]
+    objects: usize,
+    /// Size of an object in bytes.
+    #[arg(long, default_value_t = 1024)]
+    size: usize,
+    /// Base port of the temporary cluster.
+    #[arg(long, default_value_t = 8043)]
+    api_port: u16,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Failover {
+    /// Number of kills.
+    #[arg(long, default_value_t = 20)]
+    kills: usize,
+    /// Which member to kill.
+    #[arg(long, value_enum, default_value = "leader")]
+    victim: failover::Victim,
+    /// Number of concurrent writers.
+    #[arg(long, default_value_t = 16)]
+    writers: usize,
+    /// Size of an object in bytes.
+    #[arg(long, default_value_t = 1024)]
+    size: usize,
+    /// Base port of the temporary cluster.
+    #[arg(long, default_value_t = 7743)]
+    api_port: u16,
+}
+
+pub(crate) async fn run(bench: &Bench, output: Output) -> Result<(), Failure> {
+    let result = match bench {
+        Bench::Log(log) => log::run(log).await,
+        Bench::Api(loads) => api_suite::run(loads).await,
+        Bench::Dns(dns) => dns::run(dns).await,
+        Bench::Failover(failover) => run_failover(failover).await,
+        Bench::State(state) => run_state(state).await,
+    };
+    output::print(output, &result?, table);
+    Ok(())
+}
+
+async fn run_failover(bench: &Failover) -> Result<Value, Failure> {
+    let dir = ScratchDir::create()?;
+    let home = dir.path().join("rutter");
+    let mut cluster = Cluster::start(&home, 3, bench.api_port).await?;
+    let trial =
+        failover::FailoverConfig { kills: bench.kills, victim: bench.victim, writers: bench.writers, size: bench.size };
+    let result = failover::run(&mut cluster, &trial).await;
+    cluster.stop().await;
+    let mut result = result?;
+    result["replays_equal"] = replays_equal(&home)?.into();
+    Ok(result)
+}
+
+/// Whether replaying each stopped member's log up to the same revision gives the same state hash.
+fn replays_equal(home: &Path) -> Result<bool, Failure> {
+    let replayed = |to: Option<u64>| {
+        let each = (1..=3).map(|number| {
+            let dir = home.join(format!("members/m{number}"));
+            replay::replay(&Replay { dir, to, entries: false }, &mut |_| ())
+        });
+        each.collect::<Result<Vec<Value>, Failure>>()
+    };
+    // A follower that stopped first may not know that the last entries are committed.
+    let shortest = replayed(None)?.iter().filter_map(|found| found["revision"].as_u64()).min();
+    Ok(replayed(shortest)?.windows(2).all(|pair| pair[0]["hash"] == pair[1]["hash"]))
+}
+
+async fn run_state(bench: &State) -> Result<Value, Failure> {
+    let dir = ScratchDir::create()?;
+    let home = dir.path().join("rutter");
+    let mut cluster = Cluster::start(&home, 1, bench.api_port).await?;
+    let result = state::run(&mut cluster, &home, bench.objects, bench.size).await;
+    cluster.stop().await;
+    result
+}
+
+/// Formats JSON with one field per line, indenting nested objects.
+fn table(value: &Value) -> String {
+    let mut text = String::new();
+    for (name, field) in value.as_object().into_iter().flatten() {
+        match field {
+            Value::Object(_) => {
+                let inner = table(field);
+                text += &format!("{name}\n{}", inner.lines().map(|line| format!("  {line}\n")).collect::<String>());
+            }
+            field => text += &format!("{name:<20} {field}\n"),
+        }
+    }
+    text
+}

@@ -1,0 +1,129 @@
+//! `rutter control`: runs one member until it is stopped or fails.
+use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
+use crate::flags::audit::AuditFlags;
+use crate::flags::authentication::AuthenticationFlags;
+use crate::flags::join_token::{TOKEN_VARIABLE, TokenFlag};
+use crate::flags::retention::RetentionFlags;
+use control::config::{Begin, Config};
+use control::error::ControlError;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Control {
+    /// Name of the member: a DNS label that is unique in the cluster.
+    #[arg(long)]
+    name: String,
+    /// Data directory of the member.
+    #[arg(long)]
+    dir: PathBuf,
+    /// Listen address for Kubernetes clients.
+    #[arg(long, default_value = "127.0.0.1:6443")]
+    api: SocketAddr,
+    /// Listen address for members and nodes (UDP).
+    #[arg(long, default_value = "127.0.0.1:6543")]
+    link: SocketAddr,
+    /// Create a new cluster. If --dir already holds the founding member, that member resumes.
+    #[arg(long, conflicts_with_all = ["join", "token_file"])]
+    found: bool,
+    /// Link addresses of members of the cluster to join, tried in this order.
+    #[arg(long, value_delimiter = ',')]
+    join: Vec<String>,
+    #[command(flatten)]
+    token: TokenFlag,
+    /// API address to advertise instead of --api, as HOST:PORT.
+    #[arg(long)]
+    advertise_api: Option<String>,
+    /// Link address to advertise instead of --link, as HOST:PORT.
+    #[arg(long)]
+    advertise_link: Option<String>,
+    #[command(flatten)]
+    retention: RetentionFlags,
+    #[command(flatten)]
+    audit: AuditFlags,
+    #[command(flatten)]
+    authentication: AuthenticationFlags,
+    /// Stop when the parent process exits.
+    #[arg(long, hide = true)]
+    with_parent: bool,
+}
+
+pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
+    crate::follow_parent(flags.with_parent);
+    check_addresses(flags)?;
+    let begin = begin(flags)?;
+    let config = Config {
+        name: flags.name.clone(),
+        dir: flags.dir.clone(),
+        api: flags.api,
+        link: flags.link,
+        advertise_api: flags.advertise_api.clone(),
+        advertise_link: flags.advertise_link.clone(),
+        keep: flags.retention.policy(),
+        audit: Some(flags.audit.file(&flags.dir)),
+        issuers: flags.authentication.authentication_config.clone(),
+        webhook: flags.authentication.authentication_token_webhook_config_file.clone(),
+        begin,
+    };
+    let running = control::member::start(&config).await.map_err(|error| failure(&error, &flags.name))?;
+    println!("member {} serves the API at {} and link at {}", flags.name, running.api(), running.link());
+    let error = {
+        let stopped = std::pin::pin!(crate::stopped());
+        let failed = std::pin::pin!(running.failed());
+        match futures::future::select(stopped, failed).await {
+            futures::future::Either::Left(_) => None,
+            futures::future::Either::Right((error, _)) => Some(error),
+        }
+    };
+    running.stop().await;
+    match error {
+        None => Ok(()),
+        Some(error) => Err(failure(&error, &flags.name)),
+    }
+}
+
+/// Whether the member founds, joins or resumes a cluster.
+fn begin(flags: &Control) -> Result<Begin, Failure> {
+    if flags.found {
+        return Ok(Begin::Found);
+    }
+    if flags.join.is_empty() {
+        return Ok(Begin::Resume);
+    }
+    match flags.token.read(&flags.dir)? {
+        Some(token) => Ok(Begin::Join { addresses: flags.join.clone(), token }),
+        None if flags.dir.join("identity.json").exists() => Ok(Begin::Resume),
+        None => {
+            let next = format!(
+                "create one with `rutter token --role member` and pass it with --token-file or in ${TOKEN_VARIABLE}"
+            );
+            Err(Failure::new("--join needs a token", next))
+        }
+    }
+}
+
+/// Validates the advertised addresses now, because a wrong one would only show up later as timeouts.
+fn check_addresses(flags: &Control) -> Result<(), Failure> {
+    for (flag, address) in [("--advertise-link", &flags.advertise_link), ("--advertise-api", &flags.advertise_api)] {
+        let Some(address) = address else { continue };
+        let port =
+            address.rsplit_once(':').filter(|(host, _)| !host.is_empty()).and_then(|(_, port)| port.parse().ok());
+        if port.is_none_or(|port: u16| port == 0) {
+            return Err(Failure::new(format!("{flag} {address}: invalid address"), "use HOST:PORT"));
+        }
+    }
+    if flags.link.ip().is_unspecified() && flags.advertise_link.is_none() {
+        let what = format!("--link {}: other machines cannot connect to this address", flags.link);
+        return Err(Failure::new(what, "set a reachable address with --advertise-link HOST:PORT"));
+    }
+    Ok(())
+}
+
+fn failure(error: &ControlError, name: &str) -> Failure {
+    let failure = Failure::new(error, error.next(name));
+    match error {
+        ControlError::Removed { .. } => failure.with_code(EXIT_REMOVED),
+        ControlError::Lost(_) => failure.with_code(EXIT_DATA_LOST),
+        _ => failure,
+    }
+}

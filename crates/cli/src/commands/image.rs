@@ -1,0 +1,140 @@
+//! `rutter image`: imports OCI archives into the image stores of local nodes, and lists their images.
+use crate::failure::{Failure, Output};
+use crate::flags::cluster;
+use crate::output;
+use crate::output::field;
+use ::node::image::archive;
+use ::node::image::progress::Progress;
+use ::node::image::store::Images;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Image {
+    /// Imports an OCI or `docker save` archive into each node on this machine.
+    Load(ImageLoad),
+    /// Lists the images of each node on this machine.
+    List(NodeDirFlag),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct NodeDirFlag {
+    /// The directory of `rutter up`, or of one `rutter node`. Default: that of the cluster on this machine.
+    #[arg(long)]
+    dir: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImageLoad {
+    /// The tar file to import.
+    archive: PathBuf,
+    /// Image name to use instead of the names in the archive.
+    #[arg(long)]
+    name: Option<String>,
+    #[command(flatten)]
+    nodes: NodeDirFlag,
+}
+
+/// The names and image stores of the nodes in the directory.
+fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, Images)>, Failure> {
+    let dir = &nodes.dir.clone().map_or_else(cluster::local_nodes, Ok)?;
+    let binary = std::env::current_exe().map_err(|error| {
+        Failure::new(format!("cannot find the rutter executable: {error}"), "start it by its full path")
+    })?;
+    let below = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut found: Vec<PathBuf> =
+        std::iter::once(dir.to_owned()).chain(below).filter(|dir| dir.join("agent.json").exists()).collect();
+    found.sort();
+    if found.is_empty() {
+        return Err(Failure::new(
+            format!("no node found in {}", dir.display()),
+            "set --dir to the directory of `rutter up` or `rutter node`, and use sudo if it belongs to root",
+        ));
+    }
+    let open = |dir: PathBuf| {
+        let name = dir.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
+        let images = Images::open(&dir.join("images"), &binary)
+            .map_err(|error| Failure::new(error, "check that the node's directory is writable"))?;
+        Ok((name, images))
+    };
+    found.into_iter().map(open).collect()
+}
+
+pub(crate) fn run(image: &Image, output: Output) -> Result<(), Failure> {
+    let mut rows = Vec::new();
+    match image {
+        Image::Load(load) => {
+            for (node, images) in stores(&load.nodes)? {
+                let images = images.with_progress(progress(node.clone(), output));
+                let loaded = archive::load(&images, &load.archive, load.name.as_deref()).map_err(|error| {
+                    Failure::new(error, "use an archive written by `skopeo copy … oci-archive:FILE` or `docker save`")
+                })?;
+                rows.extend(loaded.into_iter().map(|image| row(&node, &image.info())));
+            }
+        }
+        Image::List(nodes) => {
+            for (node, images) in stores(nodes)? {
+                let all =
+                    images.all().map_err(|error| Failure::new(error, "check that the node's directory is readable"))?;
+                rows.extend(all.iter().map(|image| row(&node, image)));
+            }
+        }
+    }
+    output::print(output, &json!({ "images": rows }), |_| table(&rows));
+    Ok(())
+}
+
+fn table(images: &[Value]) -> String {
+    if images.is_empty() {
+        return "no images; rutter.dev/hello is built in\n".into();
+    }
+    let mut rows = vec![["NODE", "NAMES", "BYTES", "ID"].map(str::to_owned).to_vec()];
+    rows.extend(images.iter().map(|image| {
+        let names: Vec<&str> = image["names"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        let names = if names.is_empty() { "-".into() } else { names.join(",") };
+        vec![field(image, "node"), names, field(image, "bytes"), field(image, "id")]
+    }));
+    output::columns(&rows)
+}
+
+/// Interval between progress lines. A faster import prints none.
+const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+
+/// Prints the progress of an import into `node` to standard error.
+fn progress(node: String, output: Output) -> Box<Progress> {
+    let shown = Mutex::new(rt::now());
+    Box::new(move |step, done, total| {
+        let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+        if rt::now().since(*shown) < PROGRESS_EVERY {
+            return;
+        }
+        *shown = rt::now();
+        match output {
+            Output::Json => eprintln!("{}", json!({"node": node, "step": step, "bytes": done, "totalBytes": total})),
+            Output::Text if total == 0 => eprintln!("{node}: {step}: {} MB", done / 1_000_000),
+            Output::Text => eprintln!("{node}: {step}: {} of {} MB", done / 1_000_000, total / 1_000_000),
+        }
+    })
+}
+
+fn row(node: &str, image: &::node::runtime::ImageInfo) -> Value {
+    json!({"node": node, "names": image.names, "bytes": image.bytes, "id": image.id})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_are_listed_in_columns_under_a_header() {
+        let images = [
+            json!({"node": "n1", "names": ["a:1", "b:2"], "bytes": 1024, "id": "sha256:0a"}),
+            json!({"node": "n2", "names": [], "bytes": 7, "id": "sha256:0b"}),
+        ];
+        let expected =
+            ["NODE  NAMES    BYTES  ID", "n1    a:1,b:2  1024   sha256:0a", "n2    -        7      sha256:0b"];
+        assert_eq!(table(&images).lines().collect::<Vec<_>>(), expected);
+    }
+}

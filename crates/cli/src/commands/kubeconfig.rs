@@ -1,0 +1,113 @@
+//! `rutter kubeconfig`: prints the administrator's kubeconfig, or merges it into the user's own.
+use crate::failure::{Failure, Output};
+use crate::flags::cluster::{self, ClusterFlags};
+use crate::{kubeconfig, output};
+use serde_json::{Value, json};
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, clap::Args)]
+#[command(mut_arg("kubeconfig", |flag| flag.help("Kubeconfig to read. Default: that of the cluster on this machine")))]
+pub(crate) struct Export {
+    #[command(flatten)]
+    cluster: ClusterFlags,
+    /// Add the cluster to $KUBECONFIG or ~/.kube/config and make it the current context. Other contexts are kept.
+    #[arg(long)]
+    merge: bool,
+}
+
+pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
+    let source = flags.cluster.named().map_or_else(cluster::local_kubeconfig, Ok)?;
+    let config = kubeconfig::extract(&source)?;
+    if !flags.merge {
+        output::print(output, &config, yaml);
+        return Ok(());
+    }
+    let path = destination()?;
+    let result = merge_into(&path, config).map_err(|error| {
+        Failure::new(
+            format!("{} was not changed: {error}", path.display()),
+            "repair it, or set $KUBECONFIG to another file",
+        )
+    })?;
+    output::print(output, &result, |result| {
+        let context = result["context"].as_str().unwrap_or_default();
+        let previous = result["previous"].as_str().filter(|previous| !["", context].contains(previous));
+        let back = previous.map(|previous| format!(" `kubectl config use-context {previous}` switches back."));
+        format!(
+            "The current context of {} is now {context}.{}\nIts certificate is valid for at most 30 days: merge again then.\n",
+            path.display(),
+            back.unwrap_or_default()
+        )
+    });
+    Ok(())
+}
+
+fn yaml(config: &Value) -> String {
+    // JSON is YAML too.
+    serde_saphyr::to_string(config).unwrap_or_else(|_| format!("{config:#}\n"))
+}
+
+/// The user's own kubeconfig, with symbolic links resolved.
+fn destination() -> Result<PathBuf, Failure> {
+    // Never merge into a kubeconfig that `rutter up` or a member will overwrite.
+    let generated = |path: &Path| ["up.lock", "identity.json"].iter().any(|name| path.with_file_name(name).exists());
+    let path = kubeconfig::path_from_environment().filter(|path| !generated(path)).or_else(kubeconfig::path_in_home);
+    let path = path.ok_or_else(|| Failure::new("this user has no home directory", "set $KUBECONFIG to a file"))?;
+    Ok(path.canonicalize().unwrap_or(path))
+}
+
+/// `{file, context, previous}`: the file, and its current context after and before.
+fn merge_into(path: &Path, config: Value) -> io::Result<Value> {
+    let mut own: Value = match std::fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Value::Null,
+        Ok(found) if !found.is_file() => return Err(io::Error::other("it is not a regular file")),
+        // The parser's message would quote lines, which may hold keys.
+        _ => serde_saphyr::from_str(&std::fs::read_to_string(path)?).map_err(|_| io::Error::other("it is not YAML"))?,
+    };
+    let previous = own["current-context"].clone();
+    merge(&mut own, config).ok_or_else(|| io::Error::other("it is not a kubeconfig"))?;
+    replace(path, &yaml(&own))?;
+    Ok(json!({"file": path.display().to_string(), "context": own["current-context"], "previous": previous}))
+}
+
+/// Adds or updates the entries of `config` in `own`; `None` if `own` is not a kubeconfig.
+fn merge(own: &mut Value, mut config: Value) -> Option<()> {
+    // Many clusters call their user kubernetes-admin, so the user gets the unique name of the context.
+    let name = config["current-context"].take();
+    config["users"][0]["name"] = name.clone();
+    config["contexts"][0]["context"]["user"] = name.clone();
+    if own.is_null() {
+        *own = json!({"apiVersion": "v1", "kind": "Config"});
+    }
+    own.as_object().filter(|own| own.get("kind").is_none_or(|kind| kind == "Config"))?;
+    for list in ["clusters", "users", "contexts"] {
+        if own[list].is_null() {
+            own[list] = json!([]);
+        }
+        let (entries, new) = (own[list].as_array_mut()?, config[list][0].take());
+        match entries.iter_mut().find(|entry| entry["name"] == new["name"]) {
+            // The user may have chosen a namespace in it.
+            Some(_) if list == "contexts" => {}
+            Some(old) => *old = new,
+            None => entries.push(new),
+        }
+    }
+    own["current-context"] = name;
+    Some(())
+}
+
+/// Replaces the file atomically, with the same owner and mode 0600.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    let temporary = path.with_extension(format!("{:016x}", rt::random()));
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+    let owner = std::fs::metadata(path).ok().map(|old| old.uid());
+    let written = std::os::unix::fs::fchown(&file, owner, None)
+        .and_then(|()| file.write_all(text.as_bytes()))
+        .and_then(|()| file.sync_all())
+        .and_then(|()| std::fs::rename(&temporary, path));
+    written.inspect_err(|_| drop(std::fs::remove_file(&temporary)))
+}

@@ -1,0 +1,64 @@
+//! `rutter node`: runs one node agent until it is stopped. Its pods keep running.
+use crate::failure::{Failure, Output};
+use crate::flags::join_token::TokenFlag;
+use ::node::image::endpoint::Endpoint;
+use ::node::network::kernel::Means;
+use node::agent::{Agent, Config, RuntimeChoice};
+use serde_json::json;
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Node {
+    /// Name of the node: a DNS label that is unique in the cluster.
+    #[arg(long)]
+    name: String,
+    /// Data directory of the node.
+    #[arg(long)]
+    dir: PathBuf,
+    /// Link addresses of members, tried in this order. After joining, the node learns the other members.
+    #[arg(long, value_delimiter = ',')]
+    join: Vec<String>,
+    #[command(flatten)]
+    token: TokenFlag,
+    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root, otherwise process.
+    #[arg(long)]
+    runtime: Option<RuntimeChoice>,
+    /// Routing to pods on other machines: vxlan (a tunnel on UDP port 8472), direct (the network carries pod
+    /// addresses), or none (a cloud provider sets up the routes).
+    #[arg(long, default_value_t)]
+    pod_routes: Means,
+    /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain HTTP. May be repeated.
+    #[arg(long = "registry", value_name = "HOST=URL")]
+    registries: Vec<Endpoint>,
+    /// Stop when the parent process exits.
+    #[arg(long, hide = true)]
+    with_parent: bool,
+}
+
+pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
+    crate::follow_parent(flags.with_parent);
+    let binary = std::env::current_exe().map_err(|error| {
+        Failure::new(format!("cannot find the rutter executable: {error}"), "start it by its full path")
+    })?;
+    let config = Config {
+        name: flags.name.clone(),
+        dir: flags.dir.clone(),
+        join: flags.join.clone(),
+        token: flags.token.read(&flags.dir)?,
+        runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
+        pod_routes: flags.pod_routes,
+        registries: flags.registries.clone(),
+        binary,
+    };
+    let agent = Agent::open(&config)
+        .await
+        .map_err(|error| Failure::new(error, "see `rutter help node`; tokens come from `rutter token --role node`"))?;
+    match output {
+        Output::Text => println!("node {} runs pods with the runtime {}", agent.name(), agent.runtime),
+        Output::Json => println!("{}", json!({"event": "ready", "node": agent.name(), "runtime": agent.runtime})),
+    }
+    let stopped = std::pin::pin!(crate::stopped());
+    let running = std::pin::pin!(agent.run());
+    futures::future::select(stopped, running).await;
+    Ok(())
+}

@@ -1,0 +1,180 @@
+//! `rutter replay`: applies the log of a stopped member offline and prints the resulting revision and state hash. It
+//! writes nothing, so the directory may be a copy or read-only.
+use crate::failure::{Failure, Output};
+use crate::output;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use store::base_snapshot::BaseSnapshot;
+use store::disk::DiskError;
+use store::disk::real::RealDisk;
+use store::history::History;
+use store::log::Log;
+use store::log_replay::{HistoryError, LogReplay};
+use store::replay::Lines;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Replay {
+    /// The directory of a stopped `rutter up` or of a stopped member, or a copy of it.
+    #[arg(long)]
+    pub(crate) dir: PathBuf,
+    /// Last revision to replay. Default: the last one known to be committed.
+    #[arg(long)]
+    pub(crate) to: Option<u64>,
+    /// Also print each entry.
+    #[arg(long)]
+    pub(crate) entries: bool,
+}
+
+pub(crate) fn run(flags: &Replay, output: Output) -> Result<(), Failure> {
+    let result = replay(flags, &mut |line| output::print(output, line, crate::entry_text::format_entry))?;
+    output::print(output, &result, |result| {
+        let base = match result["from"].as_u64() {
+            Some(from) if from > 0 => format!(", starting from the snapshot at revision {from}"),
+            _ => String::new(),
+        };
+        format!(
+            "revision {} at index {}, {} objects, state hash {}{base}\n",
+            result["revision"],
+            result["index"],
+            result["objects"],
+            result["hash"].as_str().unwrap_or_default()
+        )
+    });
+    Ok(())
+}
+
+/// Whether a `rutter up` or a member runs in `dir`.
+pub(crate) fn in_use(dir: &Path) -> bool {
+    crate::commands::up::lock::is_locked(dir) || matches!(RealDisk::look(&dir.join("log")), Err(DiskError::Locked(_)))
+}
+
+/// Opens a stopped member's log and returns it with its path. In a `rutter up` directory, picks the member with the
+/// highest commit index.
+pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
+    let members = std::fs::read_dir(dir.join("members")).into_iter().flatten().flatten();
+    // Skip the directories of replaced members, such as `m1.old`.
+    let members = members.map(|member| member.path()).filter(|member| member.extension().is_none());
+    let opened = members.map(|member| open_member(&member));
+    let committed = |(log, _): &(Log, String)| log.committed().map(|position| position.index);
+    opened.max_by_key(|opened| opened.as_ref().ok().map(committed)).unwrap_or_else(|| open_member(dir))
+}
+
+fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
+    let path = dir.join("log");
+    let shown = path.display().to_string();
+    let metadata = std::fs::metadata(&path);
+    if let Err(error) = &metadata
+        && error.kind() == std::io::ErrorKind::PermissionDenied
+    {
+        return Err(Failure::new(format!("{shown}: {error}"), "check that the directory is readable"));
+    }
+    if !metadata.is_ok_and(|metadata| metadata.is_dir()) {
+        return Err(Failure::new(
+            format!("{shown} does not exist"),
+            "give the directory of `rutter up`, such as .rutter, or of a stopped member",
+        ));
+    }
+    let disk = RealDisk::look(&path).map_err(|error| {
+        let next = match error {
+            DiskError::Locked(_) => "stop the member first, or give a copy of its directory",
+            _ => "check that the directory is readable",
+        };
+        Failure::new(format!("{shown}: {error}"), next)
+    })?;
+    let log = store::replay::open(Arc::new(disk)).map_err(|error| bad(&shown, &error))?;
+    if log.reader().last().is_none() && log.purged().is_none() {
+        return Err(Failure::new(
+            format!("{shown}: the log is empty or missing"),
+            "use another member's log, which has the same history; `rutter member replace` replaces this member",
+        ));
+    }
+    Ok((log, shown))
+}
+
+fn bad(shown: &str, error: &HistoryError) -> Failure {
+    let next = match error {
+        HistoryError::Before { .. } => "give that revision or a later one with --from or --to",
+        _ => "use another member's log, which has the same history",
+    };
+    Failure::new(format!("{shown}: {error}"), next)
+}
+
+/// The oldest state from which the log can be replayed.
+fn oldest_state(log: &Log, shown: &str) -> Result<BaseSnapshot, Failure> {
+    History::open(log.reader().clone()).and_then(|history| history.beginning()).map_err(|error| bad(shown, &error))
+}
+
+/// Calls `each` for a stopped member's committed entries from revision `from` to `to`.
+///
+/// # Errors
+/// If the log is missing or unreadable.
+pub(crate) fn entries(
+    dir: &Path,
+    from: Option<u64>,
+    to: Option<u64>,
+    each: &mut dyn FnMut(&Value),
+) -> Result<(), Failure> {
+    let (log, shown) = open(dir)?;
+    let base = oldest_state(&log, &shown)?;
+    let oldest = base.state.view().revision();
+    if from.is_some_and(|from| from > 1 && from <= oldest.0) {
+        return Err(bad(&shown, &HistoryError::Before { oldest }));
+    }
+    for_each_entry(&log, &base, from, to, each).map_err(|error| bad(&shown, &error))
+}
+
+/// Replays the log. With `--entries`, calls `each` for every entry.
+///
+/// # Errors
+/// If the log is missing or unreadable.
+pub(crate) fn replay(flags: &Replay, each: &mut dyn FnMut(&Value)) -> Result<Value, Failure> {
+    let (log, shown) = open(&flags.dir)?;
+    let bad = |error: HistoryError| bad(&shown, &error);
+    let base = oldest_state(&log, &shown)?;
+    let from = base.state.view().revision();
+    if flags.to.is_some_and(|to| to < from.0) {
+        return Err(bad(HistoryError::Before { oldest: from }));
+    }
+    let committed = log.committed().map_or(0, |position| position.index);
+    if flags.entries {
+        for_each_entry(&log, &base, None, flags.to, each).map_err(bad)?;
+    }
+    let reached = |state: &store::state::State| match flags.to {
+        Some(to) => state.view().revision().0 >= to,
+        None => state.view().index() >= committed,
+    };
+    let replayed = store::replay::replay(&log, Some(base), &mut |state| reached(state)).map_err(bad)?;
+    let view = replayed.state.view();
+    Ok(json!({
+        "from": from.0,
+        "revision": view.revision().0,
+        "index": view.index(),
+        "time": view.time().rfc3339(),
+        "hash": view.hash().to_string(),
+        "chain": replayed.chain.to_string(),
+        "entries": replayed.entries,
+        "objects": view.all().count(),
+    }))
+}
+
+/// Calls `each` for the retained, committed entries from revision `from` to `to`.
+fn for_each_entry(
+    log: &Log,
+    base: &BaseSnapshot,
+    from: Option<u64>,
+    to: Option<u64>,
+    each: &mut dyn FnMut(&Value),
+) -> Result<(), HistoryError> {
+    let committed = log.committed().map_or(0, |position| position.index);
+    for line in Lines::new(LogReplay::new(log.reader().clone(), base.state.clone(), u64::MAX)) {
+        let line = line?;
+        if line.index > committed || line.revisions.is_some_and(|(first, _)| to.is_some_and(|to| first.0 > to)) {
+            break;
+        }
+        if from.is_none_or(|from| line.revisions.is_some_and(|(_, last)| last.0 >= from)) {
+            each(&control::operator::log_line(&line));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,36 @@
+//! `rutter token`: creates a join token for a node or a member.
+use crate::failure::{Failure, Output};
+use crate::flags::cluster::ClusterFlags;
+use crate::operator;
+use crate::output::{self, field};
+use hyper::Method;
+use serde_json::json;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Token {
+    #[command(flatten)]
+    cluster: ClusterFlags,
+    /// Whether the token is for a node or a member.
+    #[arg(long, value_enum, default_value = "node")]
+    role: Role,
+    /// Lifetime of the token. Default: one day for a node, one hour for a member.
+    #[arg(long)]
+    valid_seconds: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Role {
+    Node,
+    Member,
+}
+
+pub(crate) async fn run(flags: &Token, output: Output) -> Result<(), Failure> {
+    let role = match flags.role {
+        Role::Node => "node",
+        Role::Member => "member",
+    };
+    let body = json!({"role": role, "validSeconds": flags.valid_seconds});
+    let response = operator::call(&flags.cluster.target()?, Method::POST, "token", Some(&body)).await?;
+    output::print(output, &response, |response| format!("{}\n", field(response, "token")));
+    Ok(())
+}

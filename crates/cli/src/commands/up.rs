@@ -1,0 +1,232 @@
+//! `rutter up`: runs a whole cluster on this machine. It starts and supervises members and nodes as child processes and
+//! writes a kubeconfig. All state is in the directory, so the same command resumes the cluster.
+mod kubeconfig;
+pub(crate) mod layout;
+mod load_balancer;
+pub(crate) mod lock;
+pub(crate) mod members;
+pub(crate) mod process;
+pub(crate) mod replace;
+mod supervisor;
+mod systemd;
+
+use crate::client::ApiClient;
+use crate::failure::{Failure, Output};
+use crate::flags::audit::AuditFlags;
+use crate::flags::authentication::AuthenticationFlags;
+use crate::flags::cluster::{DEFAULT_DIR, Registration};
+use crate::flags::retention::RetentionFlags;
+use crate::operator;
+use ::node::image::endpoint::Endpoint;
+use layout::{Layout, POLL};
+use lock::lock;
+use members::READY_WAIT;
+use process::{ChildProcess, ProcessSpec};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use tokio::net::TcpListener;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Up {
+    /// Data directory of the cluster.
+    #[arg(long, default_value = DEFAULT_DIR)]
+    pub(crate) dir: PathBuf,
+    /// Number of control plane members: 1, 3 or 5.
+    #[arg(long, default_value_t = 3, value_parser = members_count)]
+    pub(crate) members: u16,
+    /// Number of worker nodes.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(0..=50))]
+    pub(crate) nodes: u16,
+    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root, otherwise process.
+    #[arg(long, value_parser = runtime)]
+    pub(crate) runtime: Option<String>,
+    /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain HTTP. May be repeated.
+    #[arg(long = "registry", value_name = "HOST=URL")]
+    pub(crate) registries: Vec<Endpoint>,
+    /// API port for the kubeconfig. The members listen on the following ports.
+    #[arg(long, default_value_t = 6443, value_parser = clap::value_parser!(u16).range(1024..=65000))]
+    pub(crate) api_port: u16,
+    #[command(flatten)]
+    pub(crate) retention: RetentionFlags,
+    #[command(flatten)]
+    pub(crate) audit: AuditFlags,
+    #[command(flatten)]
+    pub(crate) authentication: AuthenticationFlags,
+}
+
+fn members_count(text: &str) -> Result<u16, String> {
+    match text {
+        "1" => Ok(1),
+        "3" => Ok(3),
+        "5" => Ok(5),
+        _ => Err("a cluster has 1, 3 or 5 members: an even number tolerates no additional failure".into()),
+    }
+}
+
+/// Validates `--runtime`.
+pub(crate) fn runtime(text: &str) -> Result<String, String> {
+    match text.split_once('=') {
+        None if matches!(text, "oci" | "process") => Ok(text.to_owned()),
+        Some(("cri", socket)) if socket.starts_with('/') => Ok(text.to_owned()),
+        _ => Err("expected oci, process, or cri=SOCKET with an absolute path".into()),
+    }
+}
+
+pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
+    if up.nodes > 1 && up.runtime.as_ref().is_some_and(|runtime| runtime.starts_with("cri=")) {
+        let error = format!("{} nodes cannot share a CRI runtime: each would remove the pods of the others", up.nodes);
+        return Err(Failure::new(error, "omit --nodes or --runtime"));
+    }
+    let dir = absolute(&up.dir)?;
+    let _lock = lock(&dir)?;
+    let _registration = Registration::new(&dir);
+    let report = |what: &str, text: String| match output {
+        Output::Text => println!("{text}"),
+        Output::Json => println!("{}", json!({"event": what, "text": text})),
+    };
+    let address = SocketAddr::from(([127, 0, 0, 1], up.api_port));
+    let listener = TcpListener::bind(address).await.map_err(|error| {
+        Failure::new(
+            format!("port {} is not free: {error}", up.api_port),
+            "stop the program that uses it, or choose another with --api-port",
+        )
+    })?;
+
+    let mut children = Vec::new();
+    let layout = Layout {
+        dir: dir.clone(),
+        members: up.members,
+        api_port: up.api_port,
+        retention: up.retention.clone(),
+        audit: up.audit.absolute()?,
+        authentication: up.authentication.clone(),
+    };
+    let target = members::start(&layout, &mut children, &report).await?;
+    let environment = write_environment(&kubeconfig::write(&layout)?)?;
+    let members = (1..=up.members).map(|number| SocketAddr::from(([127, 0, 0, 1], up.api_port + number))).collect();
+    rt::spawn("load balancer", load_balancer::serve(listener, members));
+    for number in 1..=up.nodes {
+        let token = operator::token(&target, "node").await?;
+        children.push(ChildProcess::start(node_process(&layout, up, number, &token))?);
+    }
+    await_nodes(&target, up.nodes, &mut children, &report).await?;
+    report("up", next_steps(&environment, up));
+    systemd::notify_ready();
+    supervisor::supervise(children, &layout, &report).await
+}
+
+/// Writes the shell script `env` next to the kubeconfig. It sets KUBECONFIG and adds this binary to PATH.
+fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
+    let mut text = format!("export KUBECONFIG={}\n", quoted(kubeconfig));
+    if let Some(folder) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
+        text += &format!("export PATH={}:\"$PATH\"\n", quoted(folder));
+    }
+    let path = kubeconfig.with_file_name("env");
+    std::fs::write(&path, text).map_err(|error| {
+        Failure::new(format!("{}: {error}", path.display()), "check that the directory is writable")
+    })?;
+    Ok(path)
+}
+
+/// Quotes a path for a POSIX shell.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    let plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
+    if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+fn next_steps(environment: &Path, up: &Up) -> String {
+    let plain = up.runtime.as_deref().map_or(!nix::unistd::geteuid().is_root(), |runtime| runtime == "process");
+    let how = if plain && up.nodes > 0 {
+        "Pods are plain processes of this machine (run it as root for containers): no isolation, one network, no Services.\n"
+    } else {
+        ""
+    };
+    let counted = |count: u16, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
+    format!(
+        "The cluster is up: {}, {}. In another terminal:\n\n  \
+         . {}\n  kubectl get nodes\n  \
+         kubectl create deployment hello --image=rutter.dev/hello --port=8080\n  \
+         kubectl expose deployment hello --port=80 --target-port=8080\n  rutter status\n\n\
+         {how}Ctrl-C stops the cluster and leaves its pods running; the same command resumes it. \
+         `rutter purge --dir {}` removes the pods with their networks and mounts.",
+        counted(up.members, "member"),
+        counted(up.nodes, "node"),
+        quoted(environment),
+        quoted(&up.dir)
+    )
+}
+
+fn absolute(dir: &Path) -> Result<PathBuf, Failure> {
+    let bad = |error: std::io::Error| {
+        Failure::new(format!("{}: {error}", dir.display()), "choose a writable directory with --dir")
+    };
+    std::fs::create_dir_all(dir).map_err(bad)?;
+    dir.canonicalize().map_err(bad)
+}
+
+fn node_process(layout: &Layout, up: &Up, number: u16, token: &str) -> ProcessSpec {
+    let name = format!("n{number}");
+    let home = layout.dir.join("nodes").join(&name);
+    let join: Vec<String> = (1..=up.members).map(|member| layout.link(member)).collect();
+    let mut arguments: Vec<String> =
+        vec!["node".into(), "--name".into(), name.clone(), "--dir".into(), home.display().to_string()];
+    arguments.extend(["--join".into(), join.join(","), "--with-parent".into()]);
+    // All nodes are on this machine.
+    arguments.extend(["--pod-routes".into(), "none".into()]);
+    arguments.extend(up.runtime.iter().flat_map(|runtime| ["--runtime".into(), runtime.clone()]));
+    arguments.extend(up.registries.iter().flat_map(|registry| ["--registry".into(), registry.to_string()]));
+    ProcessSpec { log: layout.dir.join(format!("{name}.log")), name, arguments, token: Some(token.to_owned()) }
+}
+
+/// Waits until all nodes are Ready. Fails as soon as a child exits.
+async fn await_nodes(
+    target: &ApiClient,
+    nodes: u16,
+    children: &mut [ChildProcess],
+    report: &impl Fn(&str, String),
+) -> Result<(), Failure> {
+    let started = rt::now();
+    let mut reported = 0;
+    while reported < nodes {
+        for child in children.iter_mut() {
+            child.check()?;
+        }
+        let ready = operator::ready_nodes(target).await.unwrap_or(0);
+        if ready > reported {
+            reported = ready;
+            report("ready", format!("{reported} of {nodes} nodes are ready"));
+        }
+        if rt::now().since(started) > READY_WAIT {
+            return Err(Failure::new(
+                format!("only {reported} of {nodes} nodes became ready in time"),
+                "see the nodes' logs in the cluster's directory",
+            ));
+        }
+        rt::sleep(POLL).await;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_quoted_for_the_shell() {
+        assert_eq!(quoted(Path::new("/a/.rutter")), "/a/.rutter");
+        assert_eq!(quoted(Path::new("/it's $a")), r"'/it'\''s $a'");
+    }
+
+    #[test]
+    fn flags_that_cannot_be_meant_are_refused() {
+        for good in ["oci", "process", "cri=/run/containerd/containerd.sock"] {
+            assert!(runtime(good).is_ok(), "{good}");
+        }
+        for bad in ["", "docker", "cri", "cri=", "cri=relative", "oci=/x"] {
+            assert!(runtime(bad).is_err(), "{bad}");
+        }
+        assert!(members_count("3").is_ok() && ["0", "2", "4", "7", "x"].iter().all(|bad| members_count(bad).is_err()));
+    }
+}

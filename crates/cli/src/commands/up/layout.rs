@@ -1,0 +1,116 @@
+//! The layout of a local cluster: each member's directory, ports and command line.
+use super::process::ProcessSpec;
+use crate::client::ApiClient;
+use crate::failure::Failure;
+use crate::flags::audit::AuditFlags;
+use crate::flags::authentication::AuthenticationFlags;
+use crate::flags::retention::RetentionFlags;
+use crate::kubeconfig;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Polling interval for child processes.
+pub(crate) const POLL: Duration = Duration::from_millis(100);
+/// Offset of the link ports from the API ports.
+const LINK_OFFSET: u16 = 100;
+/// The highest member number of a local cluster.
+const MEMBERS_MAX: u16 = 5;
+
+/// The directory, size and settings of a local cluster.
+pub(crate) struct Layout {
+    pub(crate) dir: PathBuf,
+    pub(crate) members: u16,
+    /// The load balancer's port. Member n uses this plus n.
+    pub(crate) api_port: u16,
+    pub(crate) retention: RetentionFlags,
+    pub(crate) audit: AuditFlags,
+    pub(crate) authentication: AuthenticationFlags,
+}
+
+pub(crate) fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
+
+impl Layout {
+    /// The administrator's kubeconfig of the first member that has written one.
+    pub(crate) fn kubeconfig(&self) -> PathBuf {
+        let of = |number: u16| self.member_dir(number).join("admin.kubeconfig");
+        self.joined().into_iter().map(of).find(|path| path.exists()).unwrap_or_else(|| of(1))
+    }
+
+    /// The number of the member of this name; `None` for a node.
+    pub(crate) fn number(&self, name: &str) -> Option<u16> {
+        name.strip_prefix('m')?.parse().ok()
+    }
+
+    pub(crate) fn link(&self, number: u16) -> String {
+        address(self.api_port + number + LINK_OFFSET)
+    }
+
+    pub(crate) fn member_dir(&self, number: u16) -> PathBuf {
+        self.dir.join(format!("members/m{number}"))
+    }
+
+    pub(crate) fn directory_state(&self, number: u16) -> DirectoryState {
+        let text = std::fs::read_to_string(self.member_dir(number).join("identity.json"));
+        let Ok(text) = text else { return DirectoryState::Empty };
+        let identity: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+        if identity["removed"] == true { DirectoryState::Removed } else { DirectoryState::Member }
+    }
+
+    /// The members that have already joined the cluster.
+    pub(crate) fn joined(&self) -> Vec<u16> {
+        (1..=MEMBERS_MAX).filter(|number| self.directory_state(*number) == DirectoryState::Member).collect()
+    }
+
+    pub(crate) fn process(&self, number: u16, mode: &StartMode) -> ProcessSpec {
+        let name = format!("m{number}");
+        let port = self.api_port + number;
+        let words =
+            ["control", "--name", &name, "--dir", &self.member_dir(number).display().to_string(), "--with-parent"];
+        let mut arguments: Vec<String> = words.map(str::to_owned).to_vec();
+        arguments.extend(["--api".into(), address(port), "--link".into(), self.link(number)]);
+        arguments.extend(self.retention.arguments());
+        arguments.extend(self.audit.arguments(&self.member_dir(number)));
+        arguments.extend(self.authentication.arguments());
+        let mut token = None;
+        match mode {
+            StartMode::Found => arguments.push("--found".into()),
+            StartMode::Resume => {}
+            StartMode::Join(given) => {
+                let others = (1..=self.members).filter(|other| *other != number).map(|other| self.link(other));
+                let others: Vec<String> = others.collect();
+                arguments.extend(["--join".into(), others.join(",")]);
+                token = Some(given.clone());
+            }
+        }
+        ProcessSpec { log: self.dir.join(format!("{name}.log")), name, arguments, token }
+    }
+}
+
+/// The contents of a member's directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DirectoryState {
+    Empty,
+    Member,
+    /// A member that was removed from the cluster.
+    Removed,
+}
+
+pub(crate) enum StartMode {
+    Found,
+    /// Resume from the member's directory.
+    Resume,
+    /// Join with this token.
+    Join(String),
+}
+
+/// An administrator's client for each member.
+pub(crate) fn targets(layout: &Layout) -> Result<Vec<ApiClient>, Failure> {
+    let mut config = kubeconfig::read(&layout.kubeconfig())?;
+    let each = (1..=layout.members).map(|number| {
+        config.server = format!("https://{}", address(layout.api_port + number));
+        ApiClient::new(&config)
+    });
+    each.collect()
+}

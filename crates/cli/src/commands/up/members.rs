@@ -1,0 +1,160 @@
+//! Starts the members of `rutter up` and waits until they are ready. The directory's contents decide whether a member
+//! founds, resumes or joins the cluster.
+use super::layout::{Layout, POLL, StartMode};
+use super::process::{ChildProcess, last_line};
+use super::replace;
+use crate::client::ApiClient;
+use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
+use crate::{kubeconfig, operator};
+use std::time::Duration;
+
+/// Timeout for a member or the nodes to become ready.
+pub(crate) const READY_WAIT: Duration = Duration::from_secs(60);
+
+/// Starts the existing members together, because they need a quorum to become ready. Then adds new and replacement
+/// members one at a time.
+pub(crate) async fn start(
+    layout: &Layout,
+    children: &mut Vec<ChildProcess>,
+    report: &impl Fn(&str, String),
+) -> Result<ApiClient, Failure> {
+    let joined = layout.joined();
+    check(layout, &joined)?;
+    let first = if joined.is_empty() { vec![(1, StartMode::Found)] } else { vec![] };
+    let before: Vec<(u16, StartMode)> =
+        joined.into_iter().map(|number| (number, StartMode::Resume)).chain(first).collect();
+    for (number, begin) in &before {
+        children.push(ChildProcess::start(layout.process(*number, begin))?);
+    }
+    let mut ready = Vec::new();
+    for (number, _) in &before {
+        if await_ready(children, layout, *number).await? {
+            ready.push(*number);
+            report("ready", format!("member m{number} is ready"));
+        }
+    }
+    if ready.is_empty() {
+        // No member is left to join: report why they exited.
+        children.iter_mut().try_for_each(ChildProcess::check)?;
+    }
+    for number in (1..=layout.members).filter(|number| !ready.contains(number)) {
+        let token = replace::token(layout, number).await?;
+        replace::move_aside(layout, number)?;
+        let process = layout.process(number, &StartMode::Join(token));
+        match children.iter_mut().find(|other| other.process.name == process.name) {
+            Some(ended) => *ended = ChildProcess::start(process)?,
+            None => children.push(ChildProcess::start(process)?),
+        }
+        if !await_ready(children, layout, number).await? {
+            return Err(Failure::new(format!("m{number} could not join"), "see its log in the cluster's directory"));
+        }
+        report("ready", format!("member m{number} is ready"));
+    }
+    // A restart must never found or join again, even if the directory is lost.
+    for child in children.iter_mut() {
+        if let Some(number) = layout.number(&child.process.name) {
+            child.process = layout.process(number, &StartMode::Resume);
+        }
+    }
+    children.sort_by(|one, other| one.process.name.cmp(&other.process.name));
+    ApiClient::new(&kubeconfig::read(&layout.kubeconfig())?)
+}
+
+/// Refuses to found a second cluster in a used directory, or to start fewer members than it has.
+fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
+    let dir = layout.dir.display();
+    // These exist only if members have run here.
+    let used = ["kubeconfig", "nodes"].iter().any(|name| layout.dir.join(name).exists());
+    match joined.last() {
+        None if used => Err(Failure::new(
+            format!("{dir} belongs to a cluster, but no member is left: its data is lost"),
+            format!(
+                "restore {dir}/members from a backup, or start over: run `rutter purge --dir {dir}` and delete the directory"
+            ),
+        )),
+        Some(last) if *last > layout.members => {
+            let what = format!("{dir} holds a cluster of {last} members, not of {}", layout.members);
+            Err(Failure::new(what, format!("use --members {last}, or choose another --dir")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Waits until member `number` is ready (`true`) or exits because it must be replaced (`false`). Fails if any child
+/// exits for another reason.
+pub(crate) async fn await_ready(children: &mut [ChildProcess], layout: &Layout, number: u16) -> Result<bool, Failure> {
+    let started = rt::now();
+    loop {
+        for child in children.iter_mut() {
+            if matches!(child.exit_code(), Some(EXIT_REMOVED | EXIT_DATA_LOST)) {
+                if layout.number(&child.process.name) == Some(number) {
+                    return Ok(false);
+                }
+                continue;
+            }
+            child.check()?;
+        }
+        let config = layout.kubeconfig();
+        if config.exists() && operator::ready(&config, layout.api_port + number).await {
+            return Ok(true);
+        }
+        if rt::now().since(started) > READY_WAIT {
+            let log = layout.dir.join(format!("m{number}.log"));
+            let what = format!("m{number} did not become ready in {} s: {}", READY_WAIT.as_secs(), last_line(&log));
+            let next = format!("see {}; a majority of the members must be running", log.display());
+            return Err(Failure::new(what, next));
+        }
+        rt::sleep(POLL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::retention::RetentionFlags;
+    use std::path::Path;
+
+    fn layout(dir: &Path, members: u16) -> Layout {
+        Layout {
+            dir: dir.to_owned(),
+            members,
+            api_port: 6443,
+            retention: RetentionFlags::default(),
+            audit: crate::flags::audit::AuditFlags::default(),
+            authentication: crate::flags::authentication::AuthenticationFlags::default(),
+        }
+    }
+
+    #[test]
+    fn the_directories_decide_how_members_start() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let layout = layout(dir.path(), 3);
+        let write = |number: u16, text: &str| {
+            std::fs::create_dir_all(layout.member_dir(number)).expect("a directory");
+            std::fs::write(layout.member_dir(number).join("identity.json"), text).expect("writes");
+        };
+        assert!(layout.joined().is_empty() && check(&layout, &[]).is_ok());
+        write(2, "{}");
+        write(3, "{\"removed\": true}");
+        assert_eq!(layout.joined(), [2], "no m1, and m3 is removed");
+        assert!(check(&layout, &layout.joined()).is_ok());
+        assert!(layout.kubeconfig().starts_with(layout.member_dir(1)), "no member has written one yet");
+        std::fs::write(layout.member_dir(2).join("admin.kubeconfig"), "").expect("writes");
+        assert!(layout.kubeconfig().starts_with(layout.member_dir(2)));
+        let process = layout.process(1, &StartMode::Join("t".into()));
+        let words = process.arguments.join(" ");
+        assert!(words.ends_with("--join 127.0.0.1:6545,127.0.0.1:6546"), "no token is seen: {words}");
+        assert_eq!(process.token.as_deref(), Some("t"));
+        let fewer = Layout { members: 1, ..layout };
+        assert!(check(&fewer, &fewer.joined()).expect_err("m2 is there").to_string().contains("--members 2"));
+    }
+
+    #[test]
+    fn a_cluster_whose_members_are_all_lost_is_not_founded_again() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let layout = layout(dir.path(), 1);
+        std::fs::create_dir_all(dir.path().join("nodes/n1")).expect("a directory");
+        let refused = check(&layout, &layout.joined()).expect_err("its nodes are there").to_string();
+        assert!(refused.contains("no member is left") && refused.contains("rutter purge"), "{refused}");
+    }
+}

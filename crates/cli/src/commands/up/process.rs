@@ -1,0 +1,129 @@
+//! A child process of `rutter up`, with its own log file, restart backoff and graceful stop.
+use crate::failure::Failure;
+use crate::flags::join_token::TOKEN_VARIABLE;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::LazyLock;
+use std::time::Duration;
+use tokio::process::{Child, Command};
+
+/// The initial restart backoff. It doubles up to `RESTART_MAX`.
+const RESTART_MIN: Duration = Duration::from_secs(1);
+const RESTART_MAX: Duration = Duration::from_secs(30);
+/// The backoff is reset after a child has run this long.
+const BACKOFF_RESET: Duration = Duration::from_secs(60);
+/// How long children may take to stop before they are killed.
+const STOP_WAIT: Duration = Duration::from_secs(10);
+
+/// The command line and log file of a child.
+pub(crate) struct ProcessSpec {
+    pub(crate) name: String,
+    pub(crate) log: PathBuf,
+    pub(crate) arguments: Vec<String>,
+    /// A join token. Others can read a process's arguments, but not its environment.
+    pub(crate) token: Option<String>,
+}
+
+/// A started child.
+pub(crate) struct ChildProcess {
+    pub(crate) process: ProcessSpec,
+    pub(crate) child: Child,
+    started: rt::Instant,
+    wait: Duration,
+}
+
+impl ChildProcess {
+    pub(crate) fn start(process: ProcessSpec) -> Result<Self, Failure> {
+        let child = spawn(&process)?;
+        Ok(Self { process, child, started: rt::now(), wait: RESTART_MIN })
+    }
+
+    /// If the child has exited: its status and the last line of its log.
+    pub(crate) fn exit_message(&mut self) -> Option<String> {
+        let status = self.child.try_wait().ok().flatten()?;
+        Some(format!("{} exited ({status}); {}", self.process.name, last_line(&self.process.log)))
+    }
+
+    /// The exit code; `None` if the child is running or was killed by a signal.
+    pub(crate) fn exit_code(&mut self) -> Option<u8> {
+        u8::try_from(self.child.try_wait().ok().flatten()?.code()?).ok()
+    }
+
+    /// Fails if the child has exited.
+    pub(crate) fn check(&mut self) -> Result<(), Failure> {
+        match self.exit_message() {
+            None => Ok(()),
+            Some(ended) => Err(Failure::new(ended, format!("see {}", self.process.log.display()))),
+        }
+    }
+
+    /// Restarts the child without backoff.
+    pub(crate) fn restart(&mut self) -> Result<(), Failure> {
+        self.child = spawn(&self.process)?;
+        self.started = rt::now();
+        Ok(())
+    }
+
+    /// Restarts an exited child once its backoff has passed, and describes the exit.
+    pub(crate) fn restart_if_due(&mut self) -> Option<String> {
+        let ended = self.exit_message()?;
+        let uptime = rt::now().since(self.started);
+        if uptime > BACKOFF_RESET {
+            self.wait = RESTART_MIN;
+        }
+        if uptime < self.wait {
+            return None;
+        }
+        let again = self.restart();
+        self.wait = (self.wait * 2).min(RESTART_MAX);
+        match again {
+            Ok(()) => Some(ended),
+            Err(error) => {
+                // Keep the other children running, and retry after the backoff.
+                self.started = rt::now();
+                Some(format!("{ended}; {error}"))
+            }
+        }
+    }
+
+    /// Sends SIGTERM and waits; kills the child after `STOP_WAIT`.
+    pub(crate) async fn stop(&mut self) {
+        if let Some(pid) = self.child.id().and_then(|pid| i32::try_from(pid).ok()) {
+            // The child may have exited already.
+            let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGTERM);
+        }
+        if rt::timeout(STOP_WAIT, self.child.wait()).await.is_none() {
+            self.kill().await;
+        }
+    }
+
+    /// Sends SIGKILL.
+    pub(crate) async fn kill(&mut self) {
+        // The child may have exited already.
+        let _ = self.child.kill().await;
+    }
+}
+
+/// The path of this binary, resolved once. If the file is replaced by an upgrade, new children run the new version.
+static BINARY: LazyLock<std::io::Result<PathBuf>> = LazyLock::new(std::env::current_exe);
+
+fn spawn(process: &ProcessSpec) -> Result<Child, Failure> {
+    let bad = |error: std::io::Error| {
+        Failure::new(format!("cannot start {}: {error}", process.name), "check that the directory is writable")
+    };
+    let binary = BINARY.as_ref().map_err(|error| bad(std::io::Error::new(error.kind(), error.to_string())))?;
+    let log = std::fs::OpenOptions::new().create(true).append(true).open(&process.log).map_err(bad)?;
+    let mut command = Command::new(binary);
+    match &process.token {
+        Some(token) => command.env(TOKEN_VARIABLE, token),
+        None => command.env_remove(TOKEN_VARIABLE),
+    };
+    command.args(&process.arguments).stdin(Stdio::null()).stdout(log.try_clone().map_err(bad)?).stderr(log);
+    // A separate process group, so that Ctrl-C reaches only `up`, which stops its children in order.
+    command.process_group(0).kill_on_drop(true).spawn().map_err(bad)
+}
+
+pub(crate) fn last_line(log: &Path) -> String {
+    let text = std::fs::read_to_string(log).unwrap_or_default();
+    text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("its log is empty").to_owned()
+}

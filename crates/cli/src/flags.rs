@@ -1,0 +1,6 @@
+//! Groups of flags that several subcommands share.
+pub(crate) mod audit;
+pub(crate) mod authentication;
+pub(crate) mod cluster;
+pub(crate) mod join_token;
+pub(crate) mod retention;

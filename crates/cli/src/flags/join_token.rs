@@ -1,0 +1,57 @@
+//! Reads the join token of `control` and `node` from a file or the environment. It is never an argument, because all
+//! users of the machine can read those.
+use crate::failure::Failure;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// The environment variable that holds a token.
+pub(crate) const TOKEN_VARIABLE: &str = "RUTTER_TOKEN";
+/// The files that exist after a member or a node has joined.
+const IDENTITY_FILES: [&str; 2] = ["identity.json", "agent.json"];
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct TokenFlag {
+    /// File with a join token from `rutter token`. Default: the token in $RUTTER_TOKEN. Only needed for the first
+    /// start.
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+}
+
+impl TokenFlag {
+    /// The token, if any. After `dir` has joined, a missing file is not an error.
+    pub(crate) fn read(&self, dir: &Path) -> Result<Option<String>, Failure> {
+        let Some(path) = &self.token_file else {
+            return Ok(std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty()));
+        };
+        match std::fs::read_to_string(path) {
+            Ok(token) => Ok(Some(token.trim().to_owned())),
+            Err(error)
+                if error.kind() == ErrorKind::NotFound && IDENTITY_FILES.iter().any(|name| dir.join(name).exists()) =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(Failure::new(
+                format!("--token-file {}: {error}", path.display()),
+                "save the output of `rutter token` in this file",
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_needed_the_first_time_only() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("token");
+        let flag = TokenFlag { token_file: Some(path.clone()) };
+        assert!(flag.read(dir.path()).expect_err("it is not there").to_string().contains("--token-file"));
+        std::fs::write(&path, "rutter.node.x\n").expect("writes");
+        assert_eq!(flag.read(dir.path()).expect("reads").as_deref(), Some("rutter.node.x"));
+        std::fs::remove_file(&path).expect("removes");
+        std::fs::write(dir.path().join("agent.json"), "{}").expect("writes");
+        assert_eq!(flag.read(dir.path()).expect("it is not needed"), None);
+    }
+}

@@ -1,0 +1,58 @@
+//! Prints the results of commands, as text or JSON.
+use crate::failure::{Failure, Output};
+use serde_json::Value;
+use std::io::Write as _;
+
+/// A JSON field as plain text; `-` if it is missing.
+pub(crate) fn field(value: &Value, name: &str) -> String {
+    match &value[name] {
+        Value::String(text) => text.clone(),
+        Value::Null => "-".into(),
+        other => other.to_string(),
+    }
+}
+
+/// Formats rows as aligned columns.
+pub(crate) fn columns(rows: &[Vec<String>]) -> String {
+    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0);
+    let line = |row: &Vec<String>| {
+        let cells: Vec<String> =
+            row.iter().enumerate().map(|(at, cell)| format!("{cell:<width$}", width = width(at))).collect();
+        cells.join("  ").trim_end().to_owned() + "\n"
+    };
+    rows.iter().map(line).collect()
+}
+
+/// Prints `value` as JSON, or as formatted by `text`.
+pub(crate) fn print(output: Output, value: &Value, text: impl Fn(&Value) -> String) {
+    match output {
+        Output::Json => write(output, &format!("{value}\n")),
+        Output::Text => write(output, &text(value)),
+    }
+}
+
+/// Writes to standard output. On a closed pipe (`rutter log | head`) the process exits silently; on any other error it
+/// exits with a failure.
+///
+/// SIGPIPE stays ignored, because a closed connection would otherwise kill a benchmark.
+pub(crate) fn write(output: Output, text: &str) {
+    let mut out = std::io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Ok(()) => {}
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) => {
+            let failure = Failure::new(format!("standard output: {error}"), "redirect it to a writable file");
+            failure.print(output);
+            std::process::exit(failure.code.into());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn columns_align() {
+        let rows = [vec!["NAME".to_owned(), "A".to_owned()], vec!["m1".to_owned(), "longer".to_owned()]];
+        assert_eq!(super::columns(&rows), "NAME  A\nm1    longer\n");
+    }
+}

@@ -1,0 +1,82 @@
+//! `rutter asof` with stock kubectl on a real cluster, at a revision before the objects were deleted.
+
+use crate::cluster::{Cluster, any_kubectl, rutter, text};
+use std::process::{Command, Output};
+
+/// kubectl's arguments, the expected exit code, and text that the output must contain.
+const COMMANDS: &[(&str, i32, &str)] = &[
+    ("get configmaps", 0, "was"),
+    ("get namespaces -o wide", 0, "shop"),
+    ("get configmap was -o jsonpath={.data.a}", 0, "1"),
+    ("describe configmap was", 0, "Name:         was"),
+    ("get configmaps --watch --request-timeout=3s", 0, "was"),
+    ("auth can-i list pods", 0, "yes"),
+    ("auth can-i delete pods", 1, "no - the past cannot be changed"),
+    ("delete configmap was", 1, "the past cannot be changed"),
+    ("get configmap never", 1, "NotFound"),
+];
+
+fn as_of(cluster: &Cluster, when: &str, command: &[&str]) -> Output {
+    let mut rutter = Command::new(rutter());
+    rutter.args(["asof", when, "--"]).args(command);
+    rutter.env("KUBECONFIG", cluster.kubeconfig()).env("HOME", cluster.dir.path()).env("TMPDIR", cluster.dir.path());
+    rutter.output().expect("rutter runs")
+}
+
+#[test]
+fn any_client_runs_at_one_moment_of_the_past() {
+    let cluster = Cluster::start(18643, &["--members", "1", "--nodes", "0"]);
+    cluster.kubectl(&["create", "namespace", "shop"]);
+    cluster.kubectl(&["create", "configmap", "was", "--from-literal=a=1"]);
+    let then = cluster.kubectl(&["get", "configmap", "was", "-o", "jsonpath={.metadata.resourceVersion}"]);
+    cluster.kubectl(&["delete", "configmap/was", "namespace/shop"]);
+    let kubectl = any_kubectl().display().to_string();
+    for (line, code, expected) in COMMANDS {
+        let command: Vec<&str> = [kubectl.as_str()].into_iter().chain(line.split(' ')).collect();
+        let output = as_of(&cluster, &then, &command);
+        let printed = format!("{}{}", text(&output.stdout), text(&output.stderr));
+        assert!(
+            output.status.code() == Some(*code) && printed.contains(expected),
+            "{line}: {}\n{printed}",
+            output.status
+        );
+    }
+    let now = as_of(&cluster, "now", &[&kubectl, "get", "configmaps"]);
+    assert!(now.status.success() && !text(&now.stdout).contains("was"), "{}", text(&now.stdout));
+    let own = rutter().display().to_string();
+    let token = as_of(&cluster, &then, &[&own, "token"]);
+    assert!(
+        !token.status.success() && text(&token.stderr).contains("the past cannot be changed"),
+        "{}",
+        text(&token.stderr)
+    );
+    assert!(as_of(&cluster, &then, &[&own, "asof", "now", "--", "true"]).status.success());
+    for (when, command, code, expected) in [
+        ("999999999", "true", 1, "is in the future"),
+        ("2999-01-01T00:00:00Z", "true", 1, "is in the future"),
+        ("soon", "true", 2, "invalid moment"),
+        ("0", "true", 1, "the oldest revision is 1, written at 2"),
+        ("2020-01-01T00:00:00Z", "true", 1, "2020-01-01T00:00:00Z is outside the retained history"),
+        ("now", "no-such-program", 127, "not found"),
+        ("now", "false", 1, ""),
+    ] {
+        let output = as_of(&cluster, when, &[command]);
+        let printed = text(&output.stderr);
+        assert!(output.status.code() == Some(code) && printed.contains(expected), "{when} {command}: {printed}");
+    }
+    let left = std::fs::read_dir(cluster.dir.path()).expect("a directory").flatten();
+    let left: Vec<_> = left.filter(|entry| entry.file_name().to_string_lossy().starts_with("rutter-asof")).collect();
+    assert!(left.is_empty(), "{left:?}");
+}
+
+#[test]
+fn an_invalid_moment_or_a_missing_cluster_is_reported() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for (when, code, expected) in [("a/b", 2, "invalid moment"), ("15m", 1, "rutter up")] {
+        let mut command = Command::new(rutter());
+        command.args(["asof", when, "--", "true"]).current_dir(dir.path()).env_remove("KUBECONFIG");
+        let output = command.output().expect("rutter runs");
+        let printed = text(&output.stderr);
+        assert!(output.status.code() == Some(code) && printed.contains(expected), "{when}: {printed}");
+    }
+}
