@@ -152,7 +152,7 @@ impl ApiServer {
         let room = &self.room;
         audit::received(room, trail);
         // Not even what need not be new: what an ill member holds may be wrong, or never be new again.
-        room.member().illness().map_or(Ok(()), |why| Err(Status::unavailable(why)))?;
+        room.member().unhealthy_reason().map_or(Ok(()), |why| Err(Status::unavailable(why)))?;
         trail.known = known(room, &room.member().view(), &target).is_some();
         let fields = demanded(query.get("fieldSelector"));
         let attempt = attributes::of(&target, trail.verb, &fields);

@@ -261,7 +261,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_past_and_the_present_are_both_kept() {
-        let room = ServerState::new(ServerConfig::new(Member::alone()));
+        let room = ServerState::new(ServerConfig::new(Member::standalone()));
         let past = room.member().view();
         let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
             "metadata": {"name": "boats.rutter.dev"}});

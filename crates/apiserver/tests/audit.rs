@@ -50,7 +50,8 @@ async fn server(policy: &str) -> (ApiServer, Arc<Kept>) {
     let kept = Arc::new(Kept::default());
     let policy = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: {policy}");
     let audit = Audit { policy: Arc::new(Policy::parse(policy.as_bytes()).expect("a policy")), sink: kept.clone() };
-    let server = ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::alone()) });
+    let server =
+        ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::standalone()) });
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
     kept.told();
     (server, kept)
@@ -160,7 +161,8 @@ async fn a_full_sink_holds_back_what_is_remembered() {
     let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, verbs: [create]}]";
     let policy = Arc::new(Policy::parse(policy.as_bytes()).expect("a policy"));
     let audit = Audit { policy, sink: full.clone() };
-    let server = ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::alone()) });
+    let server =
+        ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::standalone()) });
     assert_eq!(ask(&server, "GET", "/version", &[], "").await.code, 200);
     let mut held = Box::pin(ask(&server, "POST", "/api/v1/namespaces", &[], r#"{"metadata": {"name": "a"}}"#));
     assert!(futures::FutureExt::now_or_never(&mut held).is_none());

@@ -66,7 +66,7 @@ async fn serve(answer: impl Fn(&str) -> Answer) -> (String, String) {
 }
 
 async fn server(trust: AuthenticationConfig) -> ApiServer {
-    let member = consensus::Member::alone();
+    let member = consensus::Member::standalone();
     let server = ApiServer::new(ServerConfig { trust, ..ServerConfig::new(member) });
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("founded");
     server

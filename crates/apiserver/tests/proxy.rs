@@ -96,8 +96,10 @@ async fn answer(
 const NAMESPACE: &str = "/api/v1/namespaces/default";
 
 async fn server() -> ApiServer {
-    let api =
-        ApiServer::new(ServerConfig { nodes: Some(Arc::new(Web)), ..ServerConfig::new(consensus::Member::alone()) });
+    let api = ApiServer::new(ServerConfig {
+        nodes: Some(Arc::new(Web)),
+        ..ServerConfig::new(consensus::Member::standalone())
+    });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("a cluster is founded");
     let pod = json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n1", "containers": [
         {"name": "c", "image": "i", "ports": [{"containerPort": 8080}]}]}});

@@ -436,7 +436,7 @@ async fn a_cluster_begins_with_its_roles_and_completes_them() {
 
 #[tokio::test]
 async fn without_any_roles_the_masters_may_do_everything() {
-    let parts = apiserver::state::ServerConfig::new(consensus::Member::alone());
+    let parts = apiserver::state::ServerConfig::new(consensus::Member::standalone());
     let server = ApiServer::new(parts);
     assert_eq!(admin(&server, "POST", "/api/v1/namespaces", json!({"metadata": {"name": "x"}})).await.code, 201);
     assert_eq!(admin(&server, "GET", "/apis", Value::Null).await.code, 200);
@@ -612,7 +612,7 @@ mod compiled {
         fn it_answers_as_the_obvious_one(steps in prop::collection::vec(step(), 1..40)) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
             runtime.block_on(async {
-                let (member, policies) = (consensus::Member::alone(), RbacAuthorizer::default());
+                let (member, policies) = (consensus::Member::standalone(), RbacAuthorizer::default());
                 let first = member.view();
                 for (at, step) in steps.into_iter().enumerate() {
                     match step {

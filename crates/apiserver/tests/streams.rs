@@ -81,8 +81,10 @@ async fn play(stream: &mut DuplexStream, command: &str) {
 }
 
 async fn server() -> ApiServer {
-    let api =
-        ApiServer::new(ServerConfig { nodes: Some(Arc::new(Stage)), ..ServerConfig::new(consensus::Member::alone()) });
+    let api = ApiServer::new(ServerConfig {
+        nodes: Some(Arc::new(Stage)),
+        ..ServerConfig::new(consensus::Member::standalone())
+    });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
     let pod =
         json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]}});

@@ -156,7 +156,7 @@ async fn a_token_for_others_is_not_for_the_api() {
 #[tokio::test]
 async fn forged_and_late_tokens_are_refused() {
     let trust = AuthenticationConfig::default();
-    let member = consensus::Member::alone();
+    let member = consensus::Member::standalone();
     let server = ApiServer::new(ServerConfig { trust: trust.clone(), ..ServerConfig::new(member) });
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("founded");
     let account = ask(&server, "GET", &format!("{ACCOUNTS}/default"), &[], "").await.json();

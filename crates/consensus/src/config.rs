@@ -1,36 +1,36 @@
-//! Numbers that a simulation makes small, so that a short run reaches what a real member comes to after hours. It holds no
-//! bound that others rely on.
+//! A member's settings. Simulations lower them, so that a short run reaches checkpoints, snapshots and retention.
 use crate::limits::{
-    ENTRIES_BEHIND_CHECKPOINT, KEEP_AGE, KEEP_BYTES, KEEP_EVERY, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES,
+    ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE, RETENTION_BYTES, RETENTION_INTERVAL, SNAPSHOT_CHUNK_BYTES,
+    SNAPSHOT_ENTRIES,
 };
 use api::injected_bugs::{self, Bug};
 use std::time::Duration;
 
-/// How much of the past is kept. Segments of the log go whole, and what neither bound asks for stays.
+/// Limits how much of the log is kept. A whole segment is deleted when either limit requires it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPolicy {
-    /// Entries older than this, by the stamp of the newest, may go.
+    /// Entries may be deleted when they are this much older than the newest entry.
     pub age: Option<Duration>,
-    /// The oldest go while the log has more bytes.
+    /// The oldest entries are deleted while the log is larger than this.
     pub bytes: Option<u64>,
-    /// How often a member looks.
+    /// How often a member applies the policy.
     pub every: Duration,
 }
 
 impl Default for RetentionPolicy {
     fn default() -> Self {
-        Self { age: Some(KEEP_AGE), bytes: Some(KEEP_BYTES), every: KEEP_EVERY }
+        Self { age: Some(RETENTION_AGE), bytes: Some(RETENTION_BYTES), every: RETENTION_INTERVAL }
     }
 }
 
-/// After how much a member does what it seldom does. The default is what a member in production has.
+/// Thresholds of a member's background work. Production uses the defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuning {
-    /// Entries after which a new checkpoint is made, if there are no more objects than that.
+    /// Entries between two checkpoints. If the state has more objects than this, their number applies instead.
     pub checkpoint_entries: u64,
-    /// Entries that Raft keeps behind a checkpoint, for followers that were away; more is sent as a snapshot.
+    /// Entries that Raft keeps before a checkpoint. A follower that lags further receives a snapshot.
     pub entries_behind: u64,
-    /// Events kept in memory for watchers; what lies before is read from the log.
+    /// Events kept in memory for watchers. Older events are read from the log.
     pub ring_events: usize,
     /// Bytes of a snapshot in one message.
     pub snapshot_part_bytes: usize,

@@ -1,44 +1,44 @@
-//! The watch over each other: the leader asks the members for their state hash at one log index and tells those who
-//! differ from a majority. It judges; it repairs nothing.
+//! Detects members whose state has diverged. The leader collects the state hashes at one log index, and notifies each
+//! member that differs from the majority. That member stops; nothing is repaired.
 pub(crate) mod marker;
 pub(crate) mod state_hashes;
 
 use crate::limits::{COMPARE_EVERY, READ_ROUND_MAX};
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
-use crate::rpc::codec::{Answer, Request};
+use crate::rpc::codec::{Request, Response};
 use crate::state::{Health, MemberState};
 use openraft_rt::WatchReceiver;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use store::view::StateHash;
 
-/// Runs for as long as the member is well.
-pub(crate) async fn run(me: u64, room: Arc<MemberState>, raft: Raft, peers: Peers) {
+/// Compares the hashes periodically while this member is healthy.
+pub(crate) async fn run(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Peers) {
     let mut compared = 0;
-    while room.illness().is_none() {
+    while shared.unhealthy_reason().is_none() {
         rt::sleep(COMPARE_EVERY).await;
-        let newest = room.hashes.lock().unwrap_or_else(PoisonError::into_inner).newest();
+        let newest = shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).newest();
         match newest {
-            Some((index, hash)) if room.leadership().here && index > compared => {
+            Some((index, hash)) if shared.leadership().here && index > compared => {
                 compared = index;
-                round(me, &room, &raft, &peers, index, hash).await;
+                round(me, &shared, &raft, &peers, index, hash).await;
             }
             _ => {}
         }
     }
 }
 
-async fn round(me: u64, room: &MemberState, raft: &Raft, peers: &Peers, index: u64, own: StateHash) {
+async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers, index: u64, own: StateHash) {
     let membership = raft.metrics().borrow_watched().membership_config.clone();
     let others: Vec<u64> = membership.nodes().map(|(id, _)| *id).filter(|id| *id != me).collect();
     let asked = others.into_iter().map(|id| {
-        let answer = peers.ask_id(id, &Request::Hash { index }, READ_ROUND_MAX);
-        async move { (id, answer.await) }
+        let response = peers.call_id(id, &Request::Hash { index }, READ_ROUND_MAX);
+        async move { (id, response.await) }
     });
     let mut hashes = BTreeMap::from([(me, own)]);
-    for (id, answer) in futures::future::join_all(asked).await {
-        if let Ok(Answer::Hash { hash: Some(hash) }) = answer {
+    for (id, response) in futures::future::join_all(asked).await {
+        if let Ok(Response::Hash { hash: Some(hash) }) = response {
             hashes.insert(id, StateHash(hash));
         }
     }
@@ -50,19 +50,19 @@ async fn round(me: u64, room: &MemberState, raft: &Raft, peers: &Peers, index: u
         Some(right) => {
             for (id, hash) in &hashes {
                 if *hash != right && *id != me {
-                    tracing::error!(member = id, index, %hash, %right, "a member's state differs from the majority's");
-                    let verdict = Request::Verdict { index, hash: right.0 };
-                    // If it does not arrive, the next round finds the difference again.
-                    let _ = peers.ask_id(*id, &verdict, READ_ROUND_MAX).await;
+                    tracing::error!(member = id, index, %hash, %right, "a member's state differs from the majority's; it will stop and must be replaced");
+                    let result = Request::MajorityHash { index, hash: right.0 };
+                    // If this message is lost, the next round finds the difference again.
+                    let _ = peers.call_id(*id, &result, READ_ROUND_MAX).await;
                 }
             }
             if own != right {
-                room.fall_ill(Health::Diverged { index, why: format!("{own} here, {right} on a majority") });
+                shared.mark_unhealthy(Health::Diverged { index, reason: format!("{own} here, {right} on a majority") });
             }
         }
         None => {
-            let why = format!("the members have {hashes:?} and no majority agrees");
-            room.fall_ill(Health::Disputed { index, why });
+            let error = format!("the members have {hashes:?} and no majority agrees");
+            shared.mark_unhealthy(Health::Disputed { index, reason: error });
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The past of a member: views at a revision or a moment, and watches that begin before what is in memory. It reads the
-//! log where waiting is allowed, and only what this member has applied: what comes after may yet be undone.
+//! Reads the past: views at an old revision or time, and watches that start before the events in memory. It reads the
+//! log on blocking threads, and only up to the applied index, because later entries may still be truncated.
 pub(crate) mod entries;
 
-use crate::limits::{WALK_EVENTS, WATCH_BATCH_EVENTS_MAX};
+use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
 use crate::read_index::Unavailable;
 use crate::state::{Health, MemberState};
 use api::revision::{Millis, Revision};
@@ -15,85 +15,85 @@ use store::replay::{Line, Lines};
 use store::view::View;
 use store::watch::{Batch, RevisionTooOld, WatchFilter, Watcher};
 
-fn unreadable(why: impl std::fmt::Display) -> Unavailable {
-    Unavailable(format!("the past cannot be read: {why}"))
+fn unreadable(error: impl std::fmt::Display) -> Unavailable {
+    Unavailable(format!("the past cannot be read: {error}"))
 }
 
-/// Runs `read` where waiting is allowed. `None` if that past is outside retention.
+/// Runs `read` on a blocking thread. Returns `None` if the requested history is no longer retained.
 async fn read<T: Send + 'static>(
-    room: &MemberState,
+    shared: &MemberState,
     history: &History,
     read: impl FnOnce(&History) -> Result<T, HistoryError> + Send + 'static,
 ) -> Result<Option<T>, Unavailable> {
     let history = history.clone();
     match rt::blocking("history", move || read(&history)).await {
         Ok(Ok(found)) => Ok(Some(found)),
-        // Retention may take it away between the look and the read.
-        Ok(Err(HistoryError::Before { .. } | HistoryError::Log(LogError::Gone { .. }))) => Ok(None),
-        Ok(Err(why)) => {
-            if why.damaged() {
-                room.fall_ill(Health::Damaged(why.to_string()));
+        // Retention may delete a segment during the read.
+        Ok(Err(HistoryError::NotRetained { .. } | HistoryError::Log(LogError::NotRetained { .. }))) => Ok(None),
+        Ok(Err(error)) => {
+            if error.damaged() {
+                shared.mark_unhealthy(Health::Damaged(error.to_string()));
             }
-            Err(unreadable(why))
+            Err(unreadable(error))
         }
-        Err(_) => Err(unreadable("the reading was not finished")),
+        Err(_) => Err(unreadable("the task that reads the log was stopped")),
     }
 }
 
-/// As `read`, for what folds entries again from some older state: it waits for a place. The place is held until the work is done, even if
-/// nobody waits for it any more.
+/// Like `read`, for work that replays the log from an older state. It waits for a permit, and holds the permit until
+/// the work ends, even if the caller cancels.
 async fn rebuild<T: Send + 'static>(
-    room: &MemberState,
+    shared: &MemberState,
     history: &History,
     fold: impl FnOnce(&History) -> Result<T, HistoryError> + Send + 'static,
 ) -> Result<Option<T>, Unavailable> {
     // The semaphore is never closed.
-    let place = room.rebuilding.clone().acquire_owned().await.ok();
+    let permit = shared.rebuilding.clone().acquire_owned().await.ok();
     let work = move |history: &History| {
         let done = fold(history);
-        drop(place);
+        drop(permit);
         done
     };
-    read(room, history, work).await
+    read(shared, history, work).await
 }
 
-pub(crate) async fn view_at(room: &MemberState, revision: Revision) -> Result<Option<Arc<View>>, Unavailable> {
-    let now = room.published.view();
+pub(crate) async fn view_at(shared: &MemberState, revision: Revision) -> Result<Option<Arc<View>>, Unavailable> {
+    let now = shared.published.view();
     if revision >= now.revision() {
         return Ok(Some(now).filter(|view| view.revision() == revision));
     }
-    let Some(history) = room.history() else { return Ok(None) };
-    let found = rebuild(room, history, move |history| history.view_at(revision)).await?;
+    let Some(history) = shared.history() else { return Ok(None) };
+    let found = rebuild(shared, history, move |history| history.view_at(revision)).await?;
     Ok(found.flatten().map(Arc::new))
 }
 
-pub(crate) async fn view_at_time(room: &MemberState, time: Millis) -> Result<Option<Arc<View>>, Unavailable> {
-    let now = room.published.view();
-    // Entries to come have no earlier stamp than the newest here, so what lies before it is past.
+pub(crate) async fn view_at_time(shared: &MemberState, time: Millis) -> Result<Option<Arc<View>>, Unavailable> {
+    let now = shared.published.view();
+    // Timestamps never decrease, so no future entry can change the view of an earlier time.
     if time >= now.time() {
         return Ok(Some(now));
     }
-    let Some(history) = room.history() else { return Ok(None) };
-    Ok(rebuild(room, history, move |history| history.view_at_time(time)).await?.map(Arc::new))
+    let Some(history) = shared.history() else { return Ok(None) };
+    Ok(rebuild(shared, history, move |history| history.view_at_time(time)).await?.map(Arc::new))
 }
 
-/// The first revision whose view can be had, and after which every event can.
-pub(crate) fn oldest(room: &MemberState) -> Revision {
-    room.history().map_or_else(|| room.published.view().revision(), History::oldest)
+/// Returns the first revision whose view and later events can be read.
+pub(crate) fn oldest(shared: &MemberState) -> Revision {
+    shared.history().map_or_else(|| shared.published.view().revision(), History::oldest)
 }
 
-/// At most `most` entries as people read them: from the one that made `span.0`, or from the one after index `after` if that is
-/// given, to the one that made `span.1`.
+/// Returns at most `most` entries, from the one that created revision `span.0` to the one that created `span.1`. With
+/// `after`, starts after that log index instead.
 pub(crate) async fn lines(
-    room: &MemberState,
+    shared: &MemberState,
     span: (Revision, Revision),
     after: Option<u64>,
     most: usize,
 ) -> Result<Option<Vec<Line>>, Unavailable> {
-    let Some(history) = room.history() else { return Ok(Some(Vec::new())) };
-    rebuild(room, history, move |history| {
+    let Some(history) = shared.history() else { return Ok(Some(Vec::new())) };
+    rebuild(shared, history, move |history| {
         let mut lines = Vec::new();
-        for line in Lines::new(history.walk_before(span.0)?) {
+        for line in Lines::new(history.replay_before(span.0)?) {
             let line = line?;
             let made = |of: fn((Revision, Revision)) -> Revision| line.revisions.map(of);
             if made(|(first, _)| first).is_some_and(|first| first > span.1) || lines.len() >= most {
@@ -101,7 +101,7 @@ pub(crate) async fn lines(
             }
             let begun = match after {
                 Some(after) => line.index > after,
-                // What changed nothing belongs to what came before it.
+                // An entry that created no revision is listed together with its predecessor.
                 None => !lines.is_empty() || span.0 <= Revision(1) || made(|(_, last)| last) >= Some(span.0),
             };
             if begun {
@@ -113,54 +113,55 @@ pub(crate) async fn lines(
     .await
 }
 
-/// The next events of a walk, how far they go, and the walk.
-fn some(mut walk: LogReplay) -> Result<(Vec<Arc<WatchEvent>>, Revision, LogReplay), HistoryError> {
-    let (events, through) = walk.events(WALK_EVENTS)?;
-    Ok((events, through, walk))
+/// Returns the next events of a replay, the revision that they reach, and the replay.
+fn next_events(mut replay: LogReplay) -> Result<(Vec<Arc<WatchEvent>>, Revision, LogReplay), HistoryError> {
+    let (events, through) = replay.events(REPLAY_BATCH_EVENTS)?;
+    Ok((events, through, replay))
 }
 
 /// A watch on one member.
 pub struct Watch {
-    room: Arc<MemberState>,
-    interest: WatchFilter,
-    place: Place,
+    shared: Arc<MemberState>,
+    filter: WatchFilter,
+    source: EventSource,
 }
 
-enum Place {
-    /// From memory.
+enum EventSource {
+    /// Events come from memory.
     Live(Watcher),
-    /// From the log, everything up to this revision has been given. The walk is lost if its reader was dropped in between.
+    /// Events come from the log, and all up to this revision were delivered. The replay is `None` after a cancelled
+    /// read.
     Past(Revision, Option<Box<LogReplay>>),
 }
 
 impl Watch {
-    pub(crate) fn new(room: Arc<MemberState>, interest: WatchFilter, from: Revision) -> Result<Self, RevisionTooOld> {
-        let place = match room.hub.watch(interest.clone(), from) {
-            Ok(watcher) => Place::Live(watcher),
-            Err(_) if room.history().is_some() => Place::Past(from, None),
+    pub(crate) fn new(shared: Arc<MemberState>, filter: WatchFilter, from: Revision) -> Result<Self, RevisionTooOld> {
+        let source = match shared.hub.watch(filter.clone(), from) {
+            Ok(watcher) => EventSource::Live(watcher),
+            Err(_) if shared.history().is_some() => EventSource::Past(from, None),
             Err(behind) => return Err(behind),
         };
-        Ok(Self { room, interest, place })
+        Ok(Self { shared, filter, source })
     }
 
-    /// The next events, in order and without a gap; waits while there are none. May be dropped while it waits.
+    /// Waits for the next events, which arrive in order and without gaps. The future is safe to cancel.
     ///
     /// # Errors
-    /// `Behind` if retention has passed the cursor, or the log cannot be read.
+    /// `RevisionTooOld` if retention has passed the cursor, or the log cannot be read.
     pub async fn next(&mut self) -> Result<Batch, RevisionTooOld> {
         loop {
-            match &mut self.place {
-                Place::Live(watcher) => {
+            match &mut self.source {
+                EventSource::Live(watcher) => {
                     let next = std::future::poll_fn(|context| watcher.poll(context, WATCH_BATCH_EVENTS_MAX)).await;
                     match next {
                         Ok(batch) => return Ok(batch),
-                        Err(behind) if self.room.history().is_none() => return Err(behind),
-                        Err(_) => self.place = Place::Past(watcher.cursor(), None),
+                        Err(behind) if self.shared.history().is_none() => return Err(behind),
+                        Err(_) => self.source = EventSource::Past(watcher.cursor(), None),
                     }
                 }
-                Place::Past(..) => {
+                EventSource::Past(..) => {
                     // In a box, because every watcher creates the future of `next` for every event.
-                    let batch = Box::pin(self.read_on()).await?;
+                    let batch = Box::pin(self.read_from_log()).await?;
                     if !batch.events.is_empty() {
                         return Ok(batch);
                     }
@@ -169,54 +170,55 @@ impl Watch {
         }
     }
 
-    /// Some of what comes after the cursor, from the log; goes back to memory as soon as that reaches down to it.
-    async fn read_on(&mut self) -> Result<Batch, RevisionTooOld> {
-        let Place::Past(cursor, walk) = &mut self.place else {
+    /// Reads the next events from the log. Switches to memory as soon as the events there reach back to the cursor.
+    async fn read_from_log(&mut self) -> Result<Batch, RevisionTooOld> {
+        let EventSource::Past(cursor, replay) = &mut self.source else {
             return Ok(Batch { events: Vec::new(), through: self.cursor() });
         };
         let cursor = *cursor;
-        if let Ok(watcher) = self.room.hub.watch(self.interest.clone(), cursor) {
-            self.place = Place::Live(watcher);
+        if let Ok(watcher) = self.shared.hub.watch(self.filter.clone(), cursor) {
+            self.source = EventSource::Live(watcher);
             return Ok(Batch { events: Vec::new(), through: cursor });
         }
-        let behind = || RevisionTooOld { oldest: oldest(&self.room) };
-        let Some(history) = self.room.history() else { return Err(behind()) };
-        let found = match walk.take() {
-            Some(mut walk) => {
+        let behind = || RevisionTooOld { oldest: oldest(&self.shared) };
+        let Some(history) = self.shared.history() else { return Err(behind()) };
+        let found = match replay.take() {
+            Some(mut replay) => {
                 let on = move |history: &History| {
-                    walk.extend(history.applied());
-                    some(*walk)
+                    replay.extend(history.applied());
+                    next_events(*replay)
                 };
-                read(&self.room, history, on).await
+                read(&self.shared, history, on).await
             }
-            None => rebuild(&self.room, history, move |history| some(history.walk_after(cursor)?)).await,
+            None => rebuild(&self.shared, history, move |history| next_events(history.replay_after(cursor)?)).await,
         };
-        let (events, through, walk) = match found {
+        let (events, through, replay) = match found {
             Ok(Some(found)) => found,
             Ok(None) => return Err(behind()),
-            Err(why) => {
-                tracing::warn!(%why, "a watch cannot go on");
+            Err(error) => {
+                tracing::warn!(%error, "reading the log for a watch failed; the watch ends and its client must list again");
                 return Err(behind());
             }
         };
         let through = through.max(cursor);
-        let wanted: Vec<Arc<WatchEvent>> = events.into_iter().filter(|event| self.interest.wants(event)).collect();
-        self.place = Place::Past(through, Some(Box::new(walk)));
+        let wanted: Vec<Arc<WatchEvent>> = events.into_iter().filter(|event| self.filter.matches(event)).collect();
+        self.source = EventSource::Past(through, Some(Box::new(replay)));
         Ok(Batch { events: wanted, through })
     }
 
-    /// Whether its next events are in memory. Where they are not, `next` reads the log, and gets nowhere if it is dropped after each poll.
+    /// Whether the next events are in memory. Otherwise `next` reads the log, and makes no progress if it is cancelled
+    /// after each poll.
     #[must_use]
     pub fn in_memory(&self) -> bool {
-        matches!(self.place, Place::Live(_))
+        matches!(self.source, EventSource::Live(_))
     }
 
-    /// Every event up to here has been given or was not wanted: what a bookmark may say.
+    /// Returns the revision up to which all matching events were delivered. A bookmark may carry it.
     #[must_use]
     pub fn cursor(&self) -> Revision {
-        match &self.place {
-            Place::Live(watcher) => watcher.cursor(),
-            Place::Past(cursor, _) => *cursor,
+        match &self.source {
+            EventSource::Live(watcher) => watcher.cursor(),
+            EventSource::Past(cursor, _) => *cursor,
         }
     }
 }
@@ -232,8 +234,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_past_waits_while_others_are_rebuilt() {
-        let alone = StandaloneMember::default();
-        let room = MemberState::alone(alone.history());
+        let standalone = StandaloneMember::default();
+        let shared = MemberState::standalone(standalone.history());
         for name in ["a", "b"] {
             let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "n"}});
             let body = api::kinds::body("configmaps", &object).expect("a body");
@@ -241,12 +243,12 @@ mod tests {
             let writes = vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }];
             let (actor, agent, note) = ("test".into(), "test".into(), "".into());
             let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));
-            alone.submit(&room, Command { id, actor, agent, cause, read, note, writes }).expect("it is written");
+            standalone.submit(&shared, Command { id, actor, agent, cause, read, note, writes }).expect("it is written");
         }
         let places = u32::try_from(REBUILDS_MAX).expect("few");
-        let others = room.rebuilding.clone().acquire_many_owned(places).await.expect("never closed");
-        let mut past = Box::pin(view_at(&room, Revision(1)));
-        assert!(past.as_mut().now_or_never().is_none(), "all places are taken");
+        let others = shared.rebuilding.clone().acquire_many_owned(places).await.expect("never closed");
+        let mut past = Box::pin(view_at(&shared, Revision(1)));
+        assert!(past.as_mut().now_or_never().is_none(), "all permits are taken");
         drop(others);
         let found = past.await.expect("the log is read").expect("it is kept");
         assert_eq!(found.revision(), Revision(1));

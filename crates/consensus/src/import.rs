@@ -1,11 +1,10 @@
-//! A cluster's past as the past of another: what a simulation goes on from that begins at a backup. Every entry stays where it is, and the
-//! state before the first one if the log no longer has its beginning; but of members it knows only the one that goes on alone. Others join
-//! it as they join any cluster. It changes nothing of what it reads.
+//! Copies a cluster's log into a new cluster of one member, so that a simulation can start from a backup. All entries
+//! keep their index, and the base snapshot is copied too. Old membership entries become blank entries.
 use crate::limits::READ_BYTES_MAX;
 use crate::raft::types::{MemberInfo, Membership, Payload, StoredMembership, Vote, term_of};
-use crate::rpc::codec::{payload_bytes, vote_bytes};
+use crate::rpc::codec::{encode_payload, encode_vote};
 use crate::snapshot::StateSnapshot;
-use crate::snapshot::rebuild::{failed, keep};
+use crate::snapshot::rebuild::{io_error, save_base};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,16 +14,17 @@ use store::history::History;
 use store::log::frame::{Frame, Kind, Position};
 use store::log::{Log, Options};
 
-/// Writes what `from` knows to be committed to an empty disk, as the log of `founder`, who has founded a cluster and is its only member.
+/// Copies the committed entries of `from` to an empty disk, as the log of a cluster whose only member is `founder`.
 ///
 /// # Errors
-/// If a disk fails, or an entry or the state before the first cannot be read.
+/// If a disk fails, or an entry or the base snapshot cannot be read.
 pub fn import_log(from: &Log, founder: &MemberInfo, to: Arc<dyn Disk>) -> io::Result<()> {
-    let alone = Membership::new(vec![BTreeSet::from([founder.id])], BTreeMap::from([(founder.id, founder.clone())]));
-    let alone = alone.map_err(io::Error::other)?;
+    let standalone =
+        Membership::new(vec![BTreeSet::from([founder.id])], BTreeMap::from([(founder.id, founder.clone())]));
+    let standalone = standalone.map_err(io::Error::other)?;
     let log = Log::open(to, Options::default()).map_err(io::Error::other)?;
     let end = from.committed().map_or(0, |position| position.index + 1);
-    let (mut next, mut term) = begin(from, &log, &alone, founder.id)?.unwrap_or((0, 1));
+    let (mut next, mut term) = begin(from, &log, &standalone, founder.id)?.unwrap_or((0, 1));
     while next < end {
         let part = from.reader().entries(next, end, READ_BYTES_MAX).map_err(io::Error::other)?;
         let frames: Vec<Frame> = part.into_iter().map(|(frame, _)| without_members(frame)).collect();
@@ -34,25 +34,25 @@ pub fn import_log(from: &Log, founder: &MemberInfo, to: Arc<dyn Disk>) -> io::Re
         (next, term) = (last.index + 1, last.term.max(1));
         log.append(&frames).map_err(io::Error::other)?;
     }
-    let (_, time, payload) = payload_bytes(&Payload::Membership(alone));
+    let (_, time, payload) = encode_payload(&Payload::Membership(standalone));
     log.append(&[Frame { index: next, term, leader: 0, time, kind: Kind::Membership, flags: 0, payload }])
-        .and_then(|()| log.save_vote(&vote_bytes(&Vote::new(term, founder.id))))
+        .and_then(|()| log.save_vote(&encode_vote(&Vote::new(term, founder.id))))
         .and_then(|()| log.save_committed(Some(Position { index: next, term, leader: 0 })))
         .and_then(|()| log.flush())
         .map_err(io::Error::other)
 }
 
-/// Where `from` has lost its beginning, `to` begins after the same state; the next index, and the term so far.
-fn begin(from: &Log, to: &Log, alone: &Membership, founder: u64) -> io::Result<Option<(u64, u64)>> {
+/// Copies the base snapshot if `from` no longer has its first entries. Returns the next index and the current term.
+fn begin(from: &Log, to: &Log, standalone: &Membership, founder: u64) -> io::Result<Option<(u64, u64)>> {
     if from.reader().start() == 0 {
         return Ok(None);
     }
-    let base = History::open(from.reader().clone()).and_then(|history| history.beginning()).map_err(failed)?;
-    let mut parcel = StateSnapshot::of(base.state, base.chain, &base.note)?;
-    let Some(last) = parcel.meta.last_log_id else { return Ok(None) };
-    parcel.meta.last_membership = StoredMembership::new(Some(last), alone.clone());
-    parcel.highest_member = founder;
-    keep(&History::open(to.reader().clone()).map_err(failed)?, &parcel)?;
+    let base = History::open(from.reader().clone()).and_then(|history| history.beginning()).map_err(io_error)?;
+    let mut snapshot = StateSnapshot::of(base.state, base.chain, &base.note)?;
+    let Some(last) = snapshot.meta.last_log_id else { return Ok(None) };
+    snapshot.meta.last_membership = StoredMembership::new(Some(last), standalone.clone());
+    snapshot.highest_member = founder;
+    save_base(&History::open(to.reader().clone()).map_err(io_error)?, &snapshot)?;
     let at = Position { index: last.index, term: term_of(&last), leader: 0 };
     to.purge(at, Some(base.chain)).map_err(io::Error::other)?;
     Ok(Some((last.index + 1, at.term)))

@@ -1,5 +1,7 @@
-//! One order on every member: commands in, outcomes and views out, by Raft (openraft) over the store's log.
-//! It has no opinion on what a command means. No type of openraft leaves this crate.
+//! Replicates the log with Raft (openraft), so that all members apply the same commands in the same order. `Member` is
+//! the entry point.
+//!
+//! This crate does not interpret commands, and exposes no type of openraft.
 mod config;
 mod divergence;
 mod history;
@@ -20,12 +22,12 @@ pub use history::Watch;
 pub use history::entries::{LogLine, Logged};
 pub use import::import_log;
 pub use member::{LeadershipWatch, Member};
-pub use membership::{ChangeError, MembershipEntry, standings_in};
+pub use membership::{ChangeError, MembershipEntry, decode_members};
 pub use raft::types::MemberInfo;
 pub use raft::{Options, Role, StartError, Status};
 pub use read_index::Unavailable;
-pub use rpc::server::not_here;
+pub use rpc::server::wrong_member_response;
 pub use rpc::transport::{NoTransport, Transport, TransportError};
-pub use snapshot::checkpoint::{CheckpointStore, Kept};
+pub use snapshot::checkpoint::{Checkpoint, CheckpointStore};
 pub use state::{Health, Leadership};
 pub use submit::SubmitError;

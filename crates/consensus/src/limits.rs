@@ -1,4 +1,4 @@
-//! Every queue, batch, window and wait of this crate, in one place.
+//! Limits of queues, batches and timeouts in this crate.
 use std::time::Duration;
 
 /// Commands that wait for the submit task; more are refused as unavailable.
@@ -7,28 +7,28 @@ pub(crate) const QUEUE_COMMANDS_MAX: usize = 65_536;
 pub(crate) const COMMAND_BYTES_MAX: usize = api::limits::ENTRY_BYTES_MAX - 64 * 1024;
 /// Bytes of commands put into one entry, unless one command alone is larger.
 pub(crate) const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes from which a batch is large: the next one then leaves without waiting for it.
+/// A batch of at least this many bytes is large. The next batch is sent without waiting for a large one.
 pub(crate) const BATCH_BYTES_LARGE: usize = 256 * 1024;
 /// Large entries (or forwarded batches) in flight at once. Small ones go one at a time.
 pub(crate) const LARGE_BATCHES_IN_FLIGHT_MAX: usize = 2;
 /// How long `submit` tries again with the same id before it gives up.
-pub(crate) const SUBMIT_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a linearizable read waits for a leader and for its own view to catch up.
-pub(crate) const READ_PATIENCE: Duration = Duration::from_secs(5);
-/// Pasts that are rebuilt at once; each holds a thread and a state of its own.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Past states that are rebuilt at once. Each needs a thread and its own copy of the state.
 pub(crate) const REBUILDS_MAX: usize = 2;
-/// Pause before the next try when nothing else tells that one makes sense.
+/// Pause before a retry. A change of leader ends it early.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How long a forwarded batch may take; the leader's own limit is `SUBMIT_PATIENCE`.
+/// Timeout of a batch that is forwarded to the leader.
 pub(crate) const FORWARD_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a leader may take to confirm a read index.
 pub(crate) const READ_ROUND_MAX: Duration = Duration::from_secs(2);
-/// How long an append may take on the wire and on the follower's disk, beside the time for its bytes and those on their way before them.
+/// Base timeout of an append, for the network and the follower's disk. Time for the bytes in flight is added.
 pub(crate) const APPEND_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Bytes a second that a way to a member must carry at least, for it to catch up.
+/// The lowest bandwidth, in bytes a second, at which a follower can catch up.
 pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
 
-/// Heartbeats of the leader, milliseconds.
+/// Interval of the leader's heartbeats, in milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 50;
 /// A follower that has acknowledged an append this recently gets no heartbeat, milliseconds.
 pub(crate) const HEARTBEAT_SKIP_MS: u64 = 40;
@@ -37,46 +37,46 @@ pub(crate) const HEARTBEAT_SKIP_MS: u64 = 40;
 pub(crate) const ELECTION_MS: (u64, u64) = (120, 220);
 /// Entries in one append to a follower.
 pub(crate) const APPEND_ENTRIES_MAX: u64 = 512;
-/// Appends on their way to one follower at once.
+/// Appends in flight to one follower.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 8;
-/// Lanes of appends that are known at once, of all members.
-pub(crate) const LANES_MAX: usize = 1_024;
+/// Append streams that a member tracks, over all senders.
+pub(crate) const APPEND_STREAMS_MAX: usize = 1_024;
 /// How long an append waits for one that it has overtaken.
-pub(crate) const LANE_WAIT_MAX: Duration = Duration::from_millis(200);
+pub(crate) const APPEND_ORDER_WAIT_MAX: Duration = Duration::from_millis(200);
 /// Bytes of entries in one append to a follower, unless one entry alone is larger.
 pub(crate) const APPEND_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes of entries read at once where nobody else sets a limit.
+/// Default limit for the bytes of entries that are read at once.
 pub(crate) const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Entries after which a new checkpoint is made, if there are no more objects than that.
+/// Entries between two checkpoints. If the state has more objects than this, their number applies instead.
 pub(crate) const SNAPSHOT_ENTRIES: u64 = 50_000;
-/// Entries folded before the view is published: bounds how long the first of them waits.
-pub(crate) const RUN_ENTRIES_MAX: usize = 64;
-/// Entries that Raft keeps behind a checkpoint, for followers that were away; more is sent as a snapshot.
+/// Entries that are applied before the view is published. This bounds the latency of the first of them.
+pub(crate) const APPLY_BATCH_ENTRIES_MAX: usize = 64;
+/// Entries that Raft keeps before a checkpoint. A follower that lags further receives a snapshot.
 pub(crate) const ENTRIES_BEHIND_CHECKPOINT: u64 = 100_000;
-/// Checkpoints on the disk: the newest, and one more in case that it is damaged.
+/// Checkpoint files that are kept: the newest, and one more in case the newest is damaged.
 pub(crate) const CHECKPOINTS_KEPT: usize = 2;
 /// Events read from the history at once for a watch that began in the past.
-pub(crate) const WALK_EVENTS: usize = 1_024;
+pub(crate) const REPLAY_BATCH_EVENTS: usize = 1_024;
 /// Bytes of a snapshot in one message.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
 /// Bytes of a snapshot that a member accepts from another.
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 /// How long one chunk of a snapshot may take.
 pub(crate) const SNAPSHOT_CHUNK_WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long a member keeps the past by itself, and how many bytes of it.
-pub(crate) const KEEP_AGE: Duration = Duration::from_secs(30 * 24 * 3_600);
-pub(crate) const KEEP_BYTES: u64 = 32 * 1024 * 1024 * 1024;
-/// How often a member looks whether it keeps more than that.
-pub(crate) const KEEP_EVERY: Duration = Duration::from_secs(10);
+/// Default retention of the log, by age and by size.
+pub(crate) const RETENTION_AGE: Duration = Duration::from_secs(30 * 24 * 3_600);
+pub(crate) const RETENTION_BYTES: u64 = 32 * 1024 * 1024 * 1024;
+/// How often a member applies the retention policy.
+pub(crate) const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
 /// State hashes remembered for comparison, one per entry.
 pub(crate) const HASHES_KEPT: usize = 4_096;
 /// How often the leader compares state hashes with the other members.
 pub(crate) const COMPARE_EVERY: Duration = Duration::from_secs(1);
-/// How long a change of membership waits for another that is under way, before it looks again.
-pub(crate) const CHANGE_AGAIN: Duration = Duration::from_millis(50);
-/// How long a change of membership may take before its caller is told that the outcome is unknown.
+/// Pause before a membership change is retried while another is in progress.
+pub(crate) const MEMBERSHIP_RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Timeout of a membership change. After it the outcome is reported as unknown.
 pub(crate) const MEMBERSHIP_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Lines that `Member::log` gives at once.
+/// Entries that `Member::log` returns at once.
 pub(crate) const LOG_LINES_MAX: usize = 10_000;
 /// Events handed to a watch at once.
 pub(crate) const WATCH_BATCH_EVENTS_MAX: usize = 1_024;

@@ -1,4 +1,4 @@
-//! The handle that the rooms above hold: submit a command, read a view, watch what happens.
+//! `Member` is the handle through which other crates submit commands, read views and watch changes.
 pub(crate) mod standalone;
 
 use crate::history::entries::LogLine;
@@ -9,7 +9,7 @@ use crate::raft::runtime::WatchReceiver;
 use crate::raft::types::MemberInfo;
 use crate::raft::{Options, RaftNode, Role, StartError, Status};
 use crate::read_index::Unavailable;
-use crate::rpc::codec::Change;
+use crate::rpc::codec::MembershipChange;
 use crate::state::{Health, Leadership, MemberState};
 use crate::submit::SubmitError;
 use api::command::{Command, Outcome};
@@ -25,135 +25,137 @@ use store::watch::{RevisionTooOld, WatchFilter};
 /// One member of the quorum. Cloning it clones the handle.
 #[derive(Clone)]
 pub struct Member {
-    room: Arc<MemberState>,
-    kind: Kind,
+    shared: Arc<MemberState>,
+    kind: Backend,
 }
 
 #[derive(Clone)]
-enum Kind {
-    Alone(Arc<StandaloneMember>),
-    Quorum(Arc<RaftNode>),
+enum Backend {
+    Standalone(Arc<StandaloneMember>),
+    Raft(Arc<RaftNode>),
 }
 
 impl Member {
-    /// One member without others, its log in memory: the rooms above are tested on it. Submitting is done before it returns.
+    /// Creates a member without peers and with its log in memory, for tests. It applies commands synchronously.
     #[must_use]
-    pub fn alone() -> Self {
-        let alone = StandaloneMember::default();
-        let room = Arc::new(MemberState::alone(alone.history()));
-        Self { room, kind: Kind::Alone(Arc::new(alone)) }
+    pub fn standalone() -> Self {
+        let standalone = StandaloneMember::default();
+        let shared = Arc::new(MemberState::standalone(standalone.history()));
+        Self { shared, kind: Backend::Standalone(Arc::new(standalone)) }
     }
 
-    /// Starts a member on its log. A new one then either founds a cluster or is added by a member of one.
+    /// Starts a member on its log. A new member must then call `bootstrap`, or be added to an existing cluster.
     ///
     /// # Errors
-    /// If its log cannot be opened.
+    /// If the log cannot be opened.
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
-            let quorum = RaftNode::start(options).await?;
-            Ok(Self { room: quorum.room.clone(), kind: Kind::Quorum(Arc::new(quorum)) })
+            let node = RaftNode::start(options).await?;
+            Ok(Self { shared: node.shared.clone(), kind: Backend::Raft(Arc::new(node)) })
         })
     }
 
-    fn quorum(&self) -> Result<&Arc<RaftNode>, ChangeError> {
+    fn node(&self) -> Result<&Arc<RaftNode>, ChangeError> {
         match &self.kind {
-            Kind::Quorum(quorum) => Ok(quorum),
-            Kind::Alone(_) => Err(ChangeError::Refused("this member stands alone, without a log".into())),
+            Backend::Raft(node) => Ok(node),
+            Backend::Standalone(_) => Err(ChangeError::Refused("a standalone member has no membership".into())),
         }
     }
 
-    /// Founds a cluster of this one member. Nothing happens if its log holds a cluster already.
+    /// Creates a cluster with this member as its only voter. Does nothing if the log already belongs to a cluster.
     ///
     /// # Errors
-    /// If its log fails.
-    pub async fn found(&self) -> Result<(), ChangeError> {
-        self.quorum()?.found().await
+    /// If the log cannot be written.
+    pub async fn bootstrap(&self) -> Result<(), ChangeError> {
+        self.node()?.bootstrap().await
     }
 
-    /// Adds a member, which must be running: first without a vote until it has caught up. Asking again is harmless.
+    /// Adds a running member. It is a learner until it has caught up, and then a voter. The call is idempotent.
     ///
     /// # Errors
-    /// `Refused` if its id or name was given to another.
+    /// `Refused` if its id or name belongs to another member.
     pub fn add(&self, info: MemberInfo) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move { self.quorum()?.change(Change::Add(info)).await.map(|_| ()) })
+        Box::pin(async move { self.node()?.change(MembershipChange::Add(info)).await.map(|_| ()) })
     }
 
-    /// Takes a member's vote and place away. Its id is not used again.
+    /// Removes a member. Its id is never used again.
     ///
     /// # Errors
     /// `Refused` if it is the only voter.
     pub fn remove(&self, id: u64) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move { self.quorum()?.change(Change::Remove(id)).await.map(|_| ()) })
+        Box::pin(async move { self.node()?.change(MembershipChange::Remove(id)).await.map(|_| ()) })
     }
 
-    /// Puts `new`, which must be running, in the place of `gone`, in one step, once it has caught up. It may have its name.
-    /// Asking again is harmless.
+    /// Replaces member `old` with the running member `new` in one step, after `new` has caught up. Both may have the
+    /// same name. The call is idempotent.
     ///
     /// # Errors
-    /// `Refused` if the new one's id or name was given to another.
-    pub fn replace(&self, gone: u64, new: MemberInfo) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move { self.quorum()?.change(Change::Replace { gone, new }).await.map(|_| ()) })
+    /// `Refused` if the new id or name belongs to a third member.
+    pub fn replace(&self, old: u64, new: MemberInfo) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.node()?.change(MembershipChange::Replace { old, new }).await.map(|_| ()) })
     }
 
-    /// Asks the leader to hand over to `to`, or to any other voter. It has happened when `leadership` says so.
+    /// Asks the leader to transfer leadership to `to`, or to any other voter. `leadership` shows when the transfer is
+    /// complete.
     ///
     /// # Errors
     /// `Refused` if there is no such voter.
-    pub async fn hand_over(&self, to: Option<u64>) -> Result<(), ChangeError> {
-        self.quorum()?.change(Change::Yield(to)).await.map(|_| ())
+    pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<(), ChangeError> {
+        self.node()?.change(MembershipChange::TransferLeader(to)).await.map(|_| ())
     }
 
     /// The members as this one knows them, by id.
     #[must_use]
     pub fn members(&self) -> Vec<MembershipEntry> {
-        self.quorum().map_or_else(|_| Vec::new(), |quorum| quorum.members())
+        self.node().map_or_else(|_| Vec::new(), |node| node.members())
     }
 
     /// An id that no member ever had, as far as this one knows.
     #[must_use]
     pub fn free_id(&self) -> u64 {
-        let known = self.members().iter().map(|standing| standing.info.id).max().unwrap_or(0);
-        self.room.highest_member().max(known) + 1
+        let known = self.members().iter().map(|entry| entry.info.id).max().unwrap_or(0);
+        self.shared.highest_member().max(known) + 1
     }
 
-    /// Answers a frame that member `from` sent over its transport. Never fails and never panics, whatever the bytes.
+    /// Handles an encoded request from member `from`. Returns a response for any input, and never panics.
     pub fn serve(&self, from: u64, frame: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             match &self.kind {
-                Kind::Quorum(quorum) => quorum.serve(from, frame).await,
-                Kind::Alone(_) => Bytes::new(),
+                Backend::Raft(node) => node.serve(from, frame).await,
+                Backend::Standalone(_) => Bytes::new(),
             }
         })
     }
 
-    /// Puts the command into the log and waits for what came of it, trying again while that is in doubt, for some seconds.
-    /// When it returns, the outcome is in this member's own view. A retry with the same id gets the first outcome, without
-    /// the objects if it was applied before.
+    /// Appends the command to the log and returns its outcome. It retries for some seconds while the outcome is
+    /// unknown. On return, this member's view includes the command. A command whose id was applied before gets the
+    /// first outcome, without the objects.
     ///
     /// # Errors
-    /// See `SubmitError`: only `Unknown` leaves doubt.
+    /// See `SubmitError`. The command may have been applied only after `Unknown`.
     pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
         match &self.kind {
-            Kind::Quorum(quorum) => quorum.submitter.submit(command, None).await,
-            Kind::Alone(alone) => alone.submit(&self.room, command),
+            Backend::Raft(node) => node.submitter.submit(command, None).await,
+            Backend::Standalone(standalone) => standalone.submit(&self.shared, command),
         }
     }
 
-    /// As `submit`, but only while this member leads in `term` (of `leading`): what a deposed leader decided is refused.
+    /// Like `submit`, but only while this member is the leader of `term`. This refuses the decisions of a deposed
+    /// leader.
     ///
     /// # Errors
-    /// `Unavailable` if it does not lead in that term any more.
+    /// `Unavailable` if this member no longer leads in that term.
     pub async fn submit_as_leader(&self, term: u64, command: Command) -> Result<Outcome, SubmitError> {
         match &self.kind {
-            Kind::Quorum(quorum) => quorum.submitter.submit(command, Some(term)).await,
-            Kind::Alone(alone) => alone.submit(&self.room, command),
+            Backend::Raft(node) => node.submitter.submit(command, Some(term)).await,
+            Backend::Standalone(standalone) => standalone.submit(&self.shared, command),
         }
     }
 
     /// The newest view on this member; it may lag behind the leader's.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
-        self.room.published.view()
+        self.shared.published.view()
     }
 
     /// A view that holds every write acknowledged before the call (read index, Raft dissertation 6.4).
@@ -162,14 +164,14 @@ impl Member {
     /// If no majority answers in time.
     pub async fn linearizable(&self) -> Result<Arc<View>, Unavailable> {
         match &self.kind {
-            Kind::Quorum(quorum) => quorum.reader.linearizable().await,
-            Kind::Alone(_) => Ok(self.view()),
+            Backend::Raft(node) => node.reader.linearizable().await,
+            Backend::Standalone(_) => Ok(self.view()),
         }
     }
 
     /// Waits until this member's view holds `revision`, and gives the view. The caller sets the time limit.
     pub async fn reached(&self, revision: Revision) -> Arc<View> {
-        self.room.revision.wait(revision.0).await;
+        self.shared.revision.wait(revision.0).await;
         self.view()
     }
 
@@ -178,70 +180,70 @@ impl Member {
     /// # Errors
     /// If the log cannot be read.
     pub async fn view_at(&self, revision: Revision) -> Result<Option<Arc<View>>, Unavailable> {
-        view_at(&self.room, revision).await
+        view_at(&self.shared, revision).await
     }
 
-    /// The first revision that is kept: what came before can neither be read nor watched from.
+    /// Returns the first retained revision. Reads and watches cannot start before it.
     #[must_use]
     pub fn oldest(&self) -> Revision {
-        oldest(&self.room)
+        oldest(&self.shared)
     }
 
-    /// The view as it was at a moment: the newest whose stamp is not after `time`.
+    /// Returns the newest view whose timestamp is not after `time`.
     ///
     /// # Errors
     /// If the log cannot be read.
     pub async fn view_at_time(&self, time: Millis) -> Result<Option<Arc<View>>, Unavailable> {
-        view_at_time(&self.room, time).await
+        view_at_time(&self.shared, time).await
     }
 
-    /// The newest revision at `time`, a moment of the last hour, or up to a minute before it. Where that is not known, a later one. It
-    /// reads nothing.
+    /// Returns the revision that was newest at `time` or up to a minute earlier, without reading the disk. Only the
+    /// last hour is known; for an unknown time the result is a later revision.
     #[must_use]
     pub fn revision_at(&self, time: Millis) -> Revision {
-        self.room.history().map_or(Revision(0), |history| history.revision_at(time))
+        self.shared.history().map_or(Revision(0), |history| history.revision_at(time))
     }
 
-    /// Watches what happens after `from`: from memory while it is there, from the log before that.
+    /// Watches the changes after `from`. Recent events come from memory, and older ones from the log.
     ///
     /// # Errors
-    /// `Behind` if `from` lies outside retention.
-    pub fn watch(&self, interest: WatchFilter, from: Revision) -> Result<Watch, RevisionTooOld> {
-        Watch::new(self.room.clone(), interest, from)
+    /// `RevisionTooOld` if `from` is no longer retained.
+    pub fn watch(&self, filter: WatchFilter, from: Revision) -> Result<Watch, RevisionTooOld> {
+        Watch::new(self.shared.clone(), filter, from)
     }
 
-    /// Whether this member leads, and in which term. Deciders run only where it does. Its view then holds
-    /// everything that any leader before it acknowledged.
+    /// Returns the term if this member is the leader and its view includes all writes of earlier leaders. Controllers
+    /// run only then.
     #[must_use]
     pub fn leading(&self) -> Option<u64> {
-        let leadership = self.room.leadership();
+        let leadership = self.shared.leadership();
         leadership.here.then_some(leadership.term)
     }
 
-    /// Who leads, and a way to wait until that changes.
+    /// Subscribes to changes of the leader.
     #[must_use]
     pub fn leadership(&self) -> LeadershipWatch {
-        LeadershipWatch { receiver: self.room.leaderships() }
+        LeadershipWatch { receiver: self.shared.leaderships() }
     }
 
-    /// Its id; 1 for one that stands alone.
+    /// Returns this member's id. A standalone member has id 1.
     #[must_use]
     pub fn id(&self) -> u64 {
-        self.quorum().map_or(1, |quorum| quorum.id())
+        self.node().map_or(1, |node| node.id())
     }
 
-    /// Why this member serves nothing, if it does not.
+    /// Returns the reason why this member serves no requests, or `None` if it is healthy.
     #[must_use]
-    pub fn illness(&self) -> Option<String> {
-        self.room.illness()
+    pub fn unhealthy_reason(&self) -> Option<String> {
+        self.shared.unhealthy_reason()
     }
 
-    /// How it is.
+    /// Returns this member's role, progress and health.
     #[must_use]
     pub fn status(&self) -> Status {
         match &self.kind {
-            Kind::Quorum(quorum) => quorum.status(),
-            Kind::Alone(_) => {
+            Backend::Raft(node) => node.status(),
+            Backend::Standalone(_) => {
                 let view = self.view();
                 Status {
                     id: 1,
@@ -253,7 +255,7 @@ impl Member {
                     applied: view.index(),
                     revision: view.revision(),
                     hash: (view.index(), view.hash()),
-                    health: Health::Well,
+                    health: Health::Healthy,
                 }
             }
         }
@@ -263,16 +265,16 @@ impl Member {
     #[must_use]
     pub fn state_at(&self, index: u64) -> Option<(Revision, StateHash)> {
         match &self.kind {
-            Kind::Quorum(quorum) => quorum.state_at(index),
-            Kind::Alone(_) => {
+            Backend::Raft(node) => node.state_at(index),
+            Backend::Standalone(_) => {
                 let view = self.view();
                 (view.index() == index).then(|| (view.revision(), view.hash()))
             }
         }
     }
 
-    /// What happened from revision `span.0` to `span.1`, both included, or after log index `after` if that is given: at most `most`
-    /// entries with what each changed. `None` if that past is outside retention.
+    /// Returns at most `most` entries with their changes, from revision `span.0` to `span.1` inclusive. With `after`,
+    /// starts after that log index instead. Returns `None` if the range is no longer retained.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -282,7 +284,7 @@ impl Member {
         after: Option<u64>,
         most: usize,
     ) -> Result<Option<Vec<Line>>, Unavailable> {
-        lines(&self.room, span, after, most).await
+        lines(&self.shared, span, after, most).await
     }
 
     /// The entries of the log from index `from` to `to`, both included; a bounded number at once.
@@ -291,43 +293,43 @@ impl Member {
     /// If the log cannot be read.
     pub fn log(&self, from: u64, to: u64) -> Result<Vec<LogLine>, Unavailable> {
         match &self.kind {
-            Kind::Quorum(quorum) => quorum.log(from, to),
-            Kind::Alone(alone) => alone.log(from, to),
+            Backend::Raft(node) => node.log(from, to),
+            Backend::Standalone(standalone) => standalone.log(from, to),
         }
     }
 
-    /// Makes a checkpoint of what is applied now, durable when this returns: a restart begins there. It is also done by itself.
+    /// Writes a checkpoint of the applied state and waits until it is durable. Members also do this automatically.
     ///
     /// # Errors
     /// If the member stops or the disk fails.
     pub async fn checkpoint(&self) -> Result<(), Unavailable> {
         match &self.kind {
-            Kind::Quorum(quorum) => quorum.checkpoint().await,
-            Kind::Alone(_) => Ok(()),
+            Backend::Raft(node) => node.checkpoint().await,
+            Backend::Standalone(_) => Ok(()),
         }
     }
 
-    /// Stops taking part, for good: a stopped member is started anew.
+    /// Stops the member. This handle cannot be used to start it again.
     pub async fn stop(&self) {
-        if let Kind::Quorum(quorum) = &self.kind {
-            quorum.stop().await;
+        if let Backend::Raft(node) = &self.kind {
+            node.stop().await;
         }
     }
 }
 
-/// Who leads, seen from one member.
+/// A subscription to one member's knowledge of the leader.
 pub struct LeadershipWatch {
     receiver: WatchReceiver<Leadership>,
 }
 
 impl LeadershipWatch {
-    /// Who leads now.
+    /// Returns the current leader and term.
     #[must_use]
     pub fn now(&self) -> Leadership {
         *self.receiver.borrow_watched()
     }
 
-    /// Waits for a change; a change between two calls is not missed. Waits for ever once the member is gone.
+    /// Waits for a change, including one since the previous call. Never returns after the member was dropped.
     pub async fn changed(&mut self) -> Leadership {
         if self.receiver.changed().await.is_err() {
             std::future::pending::<()>().await;

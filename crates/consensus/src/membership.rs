@@ -1,9 +1,9 @@
-//! Who is a member: joining (first as a learner that catches up, then with a vote), leaving, taking another's place.
-//! It runs where the leader is. An id is given once: an id that was ever used by another is refused.
-use crate::limits::{CHANGE_AGAIN, MEMBERSHIP_WAIT_MAX};
+//! Membership changes (Raft dissertation, chapter 4): add, remove or replace a member, and transfer leadership. The
+//! leader runs them. A new member is a learner until it has caught up. A member id is never used twice.
+use crate::limits::{MEMBERSHIP_RETRY_PAUSE, MEMBERSHIP_WAIT_MAX};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{MemberInfo, Membership, StoredMembership};
-use crate::rpc::codec::Change;
+use crate::rpc::codec::MembershipChange;
 use crate::state::MemberState;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Precondition};
@@ -11,101 +11,107 @@ use openraft_rt::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Why the members did not change.
+/// The reason why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChangeError {
-    /// It was refused; nothing changed.
+    /// The change is not allowed. Nothing changed.
     Refused(String),
-    /// No leader took it; nothing changed.
+    /// No leader accepted the request. Nothing changed.
     Unavailable(String),
-    /// It may have happened or may yet. Look at the members, or ask for the same again.
+    /// The change may have happened, or may still happen. List the members, or repeat the request.
     Unknown(String),
 }
 
 impl std::fmt::Display for ChangeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Refused(why) => write!(f, "refused: {why}"),
-            Self::Unavailable(why) => write!(f, "no leader took it, try again: {why}"),
-            Self::Unknown(why) => write!(f, "the outcome is unknown, look at the members: {why}"),
+            Self::Refused(error) => write!(f, "refused: {error}"),
+            Self::Unavailable(error) => write!(f, "no leader accepted the membership change, try again: {error}"),
+            Self::Unknown(error) => {
+                write!(f, "the outcome of the membership change is unknown, list the members to check: {error}")
+            }
         }
     }
 }
 
 impl std::error::Error for ChangeError {}
 
-/// A member and what it may do.
+/// A member and its right to vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipEntry {
     pub info: MemberInfo,
-    /// It counts towards the majority. A member without a vote is catching up.
+    /// A voter counts towards the majority. Any other member is a learner that is catching up.
     pub voter: bool,
 }
 
-/// The members that an entry of the log names, from its payload; `None` if it names none.
+/// Decodes the members from the payload of a log entry. Returns `None` if it is not a membership entry.
 #[must_use]
-pub fn standings_in(payload: &[u8]) -> Option<Vec<MembershipEntry>> {
-    serde_json::from_slice(payload).ok().map(|membership| standings(&membership))
+pub fn decode_members(payload: &[u8]) -> Option<Vec<MembershipEntry>> {
+    serde_json::from_slice(payload).ok().map(|membership| members_of(&membership))
 }
 
 /// The members in `membership`, by id.
-pub(crate) fn standings(membership: &Membership) -> Vec<MembershipEntry> {
+pub(crate) fn members_of(membership: &Membership) -> Vec<MembershipEntry> {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     membership.nodes().map(|(id, info)| MembershipEntry { info: info.clone(), voter: voters.contains(id) }).collect()
 }
 
-/// Does what is asked; called on the leader.
-pub(crate) async fn change(raft: &Raft, room: &MemberState, wanted: Change) -> Result<u64, ChangeError> {
+/// Carries out a membership change on the leader. Returns the id of the affected member.
+pub(crate) async fn change(raft: &Raft, shared: &MemberState, wanted: MembershipChange) -> Result<u64, ChangeError> {
     let work = async {
         loop {
-            match step(raft, room, &wanted).await {
+            match try_change(raft, shared, &wanted).await {
                 Ok(id) => return Ok(id),
-                Err(ChangeBlocked::Error(why)) => return Err(why),
-                // Begun anew, for what was right to ask may not be any more.
-                Err(ChangeBlocked::Meanwhile) => rt::sleep(CHANGE_AGAIN).await,
+                Err(ChangeBlocked::Error(error)) => return Err(error),
+                // Start from the beginning, because the other change may have made this one invalid.
+                Err(ChangeBlocked::ConcurrentChange) => rt::sleep(MEMBERSHIP_RETRY_PAUSE).await,
             }
         }
     };
     match rt::timeout(MEMBERSHIP_WAIT_MAX, work).await {
         Some(result) => result,
-        None => Err(ChangeError::Unknown("it takes too long: is the new member running and can it be reached?".into())),
+        None => {
+            Err(ChangeError::Unknown("the change timed out; check that the new member is running and reachable".into()))
+        }
     }
 }
 
-/// What kept a change from being made.
+/// The reason why one attempt at a change did not finish.
 enum ChangeBlocked {
-    /// Another change was under way, or came between the look and the proposal.
-    Meanwhile,
+    /// Another change was in progress, or was committed after this one read the membership.
+    ConcurrentChange,
     Error(ChangeError),
 }
 
 impl From<ChangeError> for ChangeBlocked {
-    fn from(why: ChangeError) -> Self {
-        Self::Error(why)
+    fn from(error: ChangeError) -> Self {
+        Self::Error(error)
     }
 }
 
-async fn step(raft: &Raft, room: &MemberState, wanted: &Change) -> Result<u64, ChangeBlocked> {
+async fn try_change(raft: &Raft, shared: &MemberState, wanted: &MembershipChange) -> Result<u64, ChangeBlocked> {
     match wanted {
-        Change::Add(info) => add(raft, room, info).await,
-        // A leader does not vote itself out: what it has promised by then another keeps.
-        Change::Remove(id) | Change::Replace { gone: id, .. } if id == raft.node_id() && others(raft) > 0 => {
-            hand_over(raft, None).await?;
-            Err(ChangeError::Unavailable("the leader hands over first".into()).into())
+        MembershipChange::Add(info) => add(raft, shared, info).await,
+        // A leader does not remove itself. It transfers leadership, and the next leader makes the change.
+        MembershipChange::Remove(id) | MembershipChange::Replace { old: id, .. }
+            if id == raft.node_id() && other_voters(raft) > 0 =>
+        {
+            transfer_leadership(raft, None).await?;
+            Err(ChangeError::Unavailable("the leader must first transfer leadership".into()).into())
         }
-        Change::Remove(id) => remove(raft, *id).await,
-        Change::Replace { gone, new } => replace(raft, room, *gone, new).await,
-        Change::Yield(to) => Ok(hand_over(raft, *to).await?),
+        MembershipChange::Remove(id) => remove(raft, *id).await,
+        MembershipChange::Replace { old, new } => replace(raft, shared, *old, new).await,
+        MembershipChange::TransferLeader(to) => Ok(transfer_leadership(raft, *to).await?),
     }
 }
 
-/// Proposes `changes` to the membership `seen`, and waits until they are agreed; refused if the membership is another by now.
+/// Proposes `changes` and waits until they are committed. Fails if the membership is no longer `seen`.
 async fn propose(
     raft: &Raft,
     seen: &StoredMembership,
     changes: ChangeMembers<u64, MemberInfo>,
 ) -> Result<(), ChangeBlocked> {
-    // Whoever is taken out of the voters goes, and whoever is added stays.
+    // A member that loses its vote is removed, and does not stay as a learner.
     let retain = matches!(changes, ChangeMembers::AddNodes(_));
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *seen.log_id() };
     match raft.change_membership_if(changes, retain, [unchanged]).await {
@@ -115,8 +121,8 @@ async fn propose(
             | ClientWriteError::ChangeMembershipError(
                 ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
             ),
-        )) => Err(ChangeBlocked::Meanwhile),
-        Err(why) => Err(unknown(why).into()),
+        )) => Err(ChangeBlocked::ConcurrentChange),
+        Err(error) => Err(unknown(error).into()),
     }
 }
 
@@ -124,49 +130,49 @@ fn current(raft: &Raft) -> Arc<StoredMembership> {
     raft.metrics().borrow_watched().membership_config.clone()
 }
 
-fn unknown(why: impl std::fmt::Display) -> ChangeError {
-    ChangeError::Unknown(why.to_string())
+fn unknown(error: impl std::fmt::Display) -> ChangeError {
+    ChangeError::Unknown(error.to_string())
 }
 
-/// Voters beside this member.
-fn others(raft: &Raft) -> usize {
+/// Counts the voters other than this member.
+fn other_voters(raft: &Raft) -> usize {
     let me = *raft.node_id();
     current(raft).voter_ids().filter(|id| *id != me).count()
 }
 
-/// Makes it a member without a vote, and waits until it has caught up. It may have the name of those who are `going`.
-async fn welcome(
+/// Adds a learner and waits until it has caught up. It may have the name of a member in `leaving`.
+async fn add_learner(
     raft: &Raft,
-    room: &MemberState,
+    shared: &MemberState,
     info: &MemberInfo,
-    going: &BTreeSet<u64>,
+    leaving: &BTreeSet<u64>,
 ) -> Result<(), ChangeBlocked> {
     let membership = current(raft);
-    let namesake = |id: u64, other: &MemberInfo| id != info.id && !going.contains(&id) && other.name == info.name;
+    let namesake = |id: u64, other: &MemberInfo| id != info.id && !leaving.contains(&id) && other.name == info.name;
     if let Some((_, other)) = membership.nodes().find(|(id, other)| namesake(**id, other)) {
         let MemberInfo { id, name, .. } = other;
-        let why = format!("the name {name} is that of member {id}: remove that one first");
-        return Err(ChangeError::Refused(why).into());
+        let error = format!("the name {name} belongs to member {id}: remove that member first");
+        return Err(ChangeError::Refused(error).into());
     }
     match membership.nodes().find(|(id, _)| **id == info.id) {
         Some((_, there)) if there.name != info.name => {
-            let why = format!("id {} is that of member {}: take a free one", info.id, there.name);
-            return Err(ChangeError::Refused(why).into());
+            let error = format!("id {} belongs to member {}: use a free id", info.id, there.name);
+            return Err(ChangeError::Refused(error).into());
         }
-        Some((_, there)) if there == info => return Ok(caught_up(raft, info.id).await?),
+        Some((_, there)) if there == info => return Ok(wait_until_caught_up(raft, info.id).await?),
         Some(_) => {}
-        None if info.id <= room.highest_member() => {
-            let why = format!("id {} was used before; the next free one is {}", info.id, room.highest_member() + 1);
-            return Err(ChangeError::Refused(why).into());
+        None if info.id <= shared.highest_member() => {
+            let error = format!("id {} was used before; the next free one is {}", info.id, shared.highest_member() + 1);
+            return Err(ChangeError::Refused(error).into());
         }
         None => {}
     }
     propose(raft, &membership, ChangeMembers::AddNodes(BTreeMap::from([(info.id, info.clone())]))).await?;
-    Ok(caught_up(raft, info.id).await?)
+    Ok(wait_until_caught_up(raft, info.id).await?)
 }
 
-/// Waits until the member holds what the leader holds now: a vote without the log would count for nothing.
-async fn caught_up(raft: &Raft, id: u64) -> Result<(), ChangeError> {
+/// Waits until the member has all entries that the leader has now. Before that it could not help to commit.
+async fn wait_until_caught_up(raft: &Raft, id: u64) -> Result<(), ChangeError> {
     let mut metrics = raft.metrics();
     let wanted = metrics.borrow_and_update().last_log_index;
     loop {
@@ -179,12 +185,12 @@ async fn caught_up(raft: &Raft, id: u64) -> Result<(), ChangeError> {
                 return Ok(());
             }
         }
-        metrics.changed().await.map_err(|_| unknown("this member stops"))?;
+        metrics.changed().await.map_err(|_| unknown("this member is stopping"))?;
     }
 }
 
-async fn add(raft: &Raft, room: &MemberState, info: &MemberInfo) -> Result<u64, ChangeBlocked> {
-    welcome(raft, room, info, &BTreeSet::new()).await?;
+async fn add(raft: &Raft, shared: &MemberState, info: &MemberInfo) -> Result<u64, ChangeBlocked> {
+    add_learner(raft, shared, info, &BTreeSet::new()).await?;
     let voters = ChangeMembers::AddVoterIds(BTreeSet::from([info.id]));
     propose(raft, &current(raft), voters).await?;
     Ok(info.id)
@@ -198,48 +204,48 @@ async fn remove(raft: &Raft, id: u64) -> Result<u64, ChangeBlocked> {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     let ids = BTreeSet::from([id]);
     if voters == ids {
-        return Err(ChangeError::Refused("it is the only voter: add another first".into()).into());
+        return Err(ChangeError::Refused("the member is the only voter: add another member first".into()).into());
     }
     let changes = if voters.contains(&id) { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
     propose(raft, &membership, changes).await?;
     Ok(id)
 }
 
-async fn replace(raft: &Raft, room: &MemberState, gone: u64, new: &MemberInfo) -> Result<u64, ChangeBlocked> {
-    if gone == new.id {
-        return Err(ChangeError::Refused("a member cannot take its own place".into()).into());
+async fn replace(raft: &Raft, shared: &MemberState, old: u64, new: &MemberInfo) -> Result<u64, ChangeBlocked> {
+    if old == new.id {
+        return Err(ChangeError::Refused("a member cannot replace itself".into()).into());
     }
     let membership = current(raft);
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
-    // Beside it, one that began to take this place and was lost before it had a vote.
-    let goes = |id: u64, other: &MemberInfo| id == gone || other.name == new.name && !voters.contains(&id);
-    let going = membership.nodes().filter(|(id, other)| **id != new.id && goes(**id, other)).map(|(id, _)| *id);
-    let going: BTreeSet<u64> = going.collect();
-    let without_vote: BTreeSet<u64> = going.difference(&voters).copied().collect();
+    // Also remove a learner of the same name, which an interrupted replacement left behind.
+    let leaves = |id: u64, other: &MemberInfo| id == old || other.name == new.name && !voters.contains(&id);
+    let leaving = membership.nodes().filter(|(id, other)| **id != new.id && leaves(**id, other)).map(|(id, _)| *id);
+    let leaving: BTreeSet<u64> = leaving.collect();
+    let without_vote: BTreeSet<u64> = leaving.difference(&voters).copied().collect();
     if !without_vote.is_empty() {
         propose(raft, &membership, ChangeMembers::RemoveNodes(without_vote)).await?;
     }
-    welcome(raft, room, new, &going).await?;
+    add_learner(raft, shared, new, &leaving).await?;
     let membership = current(raft);
     let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
-    voters.remove(&gone);
+    voters.remove(&old);
     voters.insert(new.id);
     propose(raft, &membership, ChangeMembers::ReplaceAllVoters(voters)).await?;
     Ok(new.id)
 }
 
-async fn hand_over(raft: &Raft, to: Option<u64>) -> Result<u64, ChangeError> {
+async fn transfer_leadership(raft: &Raft, to: Option<u64>) -> Result<u64, ChangeError> {
     let membership = current(raft);
     let me = *raft.node_id();
     let mut others = membership.voter_ids().filter(|id| *id != me);
     let reached = raft.metrics().borrow_watched().replication.clone().unwrap_or_default();
     let to = match to {
         Some(to) => others.find(|id| *id == to),
-        // The one that has come furthest: one that is down could not take it.
+        // Choose the voter with the longest log, because it is the most likely to be running.
         None => others.max_by_key(|id| reached.get(id).cloned().flatten().map(|matched| matched.index)),
     };
     let Some(to) = to else {
-        return Err(ChangeError::Refused("there is no such other voter".into()));
+        return Err(ChangeError::Refused("the target of the leadership transfer must be another voter".into()));
     };
     raft.trigger().transfer_leader(to).await.map_err(unknown)?;
     Ok(to)

@@ -1,9 +1,9 @@
-//! How much of the past a member keeps. In the background it has a state written from which the rest can be replayed, and then takes
-//! the oldest segments away; never on the path of a write, and never what Raft, a follower that is there or a restart still needs.
+//! Log retention. A background task writes a base snapshot and then deletes the log segments before it. It never
+//! deletes entries that Raft, a live follower or a restart still needs.
 use crate::config::RetentionPolicy;
 use crate::raft::state_machine::{Raft, SnapshotStore};
 use crate::snapshot::StateSnapshot;
-use crate::snapshot::rebuild::{failed, keep, state_at};
+use crate::snapshot::rebuild::{io_error, save_base, state_at};
 use crate::state::MemberState;
 use api::revision::Millis;
 use openraft_rt::WatchReceiver as _;
@@ -14,32 +14,32 @@ use store::log::error::LogError;
 use store::log::{Log, Retention};
 
 pub(crate) struct RetentionTask {
-    pub(crate) room: Arc<MemberState>,
+    pub(crate) shared: Arc<MemberState>,
     pub(crate) raft: Raft,
     pub(crate) log: Log,
     pub(crate) history: History,
-    pub(crate) shelf: SnapshotStore,
+    pub(crate) snapshots: SnapshotStore,
     pub(crate) keep: RetentionPolicy,
-    /// Entries by which a follower may be behind and is still waited for.
+    /// Entries are kept for a follower that lags by at most this many entries.
     pub(crate) entries_behind: u64,
 }
 
 impl RetentionTask {
-    /// Runs for as long as the member is well.
+    /// Applies the retention policy periodically while this member is healthy.
     pub(crate) async fn run(self) {
-        while self.room.illness().is_none() {
+        while self.shared.unhealthy_reason().is_none() {
             rt::sleep(self.keep.every).await;
-            if let Err(why) = self.round().await {
-                tracing::warn!(%why, "the log's beginning stays for now");
-                if let Some(why) = why.get_ref().and_then(|why| why.downcast_ref::<LogError>()) {
-                    self.room.met(why);
+            if let Err(error) = self.round().await {
+                tracing::warn!(%error, "log retention failed, will retry: old segments are kept");
+                if let Some(error) = error.get_ref().and_then(|error| error.downcast_ref::<LogError>()) {
+                    self.shared.check_damage(error);
                 }
             }
         }
     }
 
     async fn round(&self) -> io::Result<()> {
-        let now = self.room.published.view().time().0;
+        let now = self.shared.published.view().time().0;
         let age = self.keep.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let since = age.map(|age| Millis(now.saturating_sub(age)));
         let wish = Retention { needed_from: u64::MAX, bytes_max: self.keep.bytes, since };
@@ -49,24 +49,26 @@ impl RetentionTask {
             self.release(upto).await?;
         }
         let Some((cut, bytes)) = self.log.surplus(&Retention { needed_from: free, ..wish }) else { return Ok(()) };
-        let (log, history, newest) = (self.log.clone(), self.history.clone(), self.shelf.newest());
+        let (log, history, newest) = (self.log.clone(), self.history.clone(), self.snapshots.newest());
         let retired = rt::blocking("retire", move || {
-            // A base costs what the state costs: it is written only where as much goes.
-            if bytes < history.base_bytes().map_err(failed)? {
+            // A base snapshot is as large as the state, so write one only if at least as many bytes are freed.
+            if bytes < history.base_bytes().map_err(io_error)? {
                 return Ok(0);
             }
-            retire(&log, &history, newest.as_ref(), &Retention { needed_from: cut, ..wish })
+            delete_old_segments(&log, &history, newest.as_ref(), &Retention { needed_from: cut, ..wish })
         });
-        let gone = retired.await.map_err(|_| io::Error::other("taking it away was not finished"))??;
-        rt::sleep(self.log.owed()).await;
-        if gone > 0 {
+        let deleted =
+            retired.await.map_err(|_| io::Error::other("the task that deletes old segments was stopped"))??;
+        rt::sleep(self.log.simulated_latency()).await;
+        if deleted > 0 {
             let first = self.history.oldest();
-            tracing::info!(segments = gone, %first, "the log's beginning was taken away; the first revision kept");
+            tracing::info!(segments = deleted, %first, "deleted old log segments; revisions before `first` can no longer be read");
         }
         Ok(())
     }
 
-    /// Asks Raft to let go of entries up to `upto`: first for a checkpoint that covers them, and in a later round to go on from there.
+    /// Asks Raft to purge the entries up to `upto`. If no checkpoint covers them yet, requests one, and a later round
+    /// purges.
     async fn release(&self, upto: u64) -> io::Result<()> {
         let (covered, slowest) = {
             let metrics = self.raft.metrics();
@@ -80,19 +82,24 @@ impl RetentionTask {
         if covered {
             self.raft.trigger().purge_log(upto.min(slowest)).await.map_err(io::Error::other)
         } else {
-            self.shelf.ask();
+            self.snapshots.request_checkpoint();
             self.raft.trigger().snapshot().await.map_err(io::Error::other)
         }
     }
 }
 
-/// Writes the base that the log will begin after, then takes away what lies before.
-fn retire(log: &Log, history: &History, newest: Option<&StateSnapshot>, retention: &Retention) -> io::Result<usize> {
+/// Writes a base snapshot at the new start of the log, then deletes the segments before it.
+fn delete_old_segments(
+    log: &Log,
+    history: &History,
+    newest: Option<&StateSnapshot>,
+    retention: &Retention,
+) -> io::Result<usize> {
     if let Some(last) = retention.needed_from.checked_sub(1) {
-        let base = history.base_before(last).map_err(failed)?;
+        let base = history.base_before(last).map_err(io_error)?;
         if base.is_none_or(|base| base.state.view().index() != last) {
-            keep(history, &state_at(log, history, newest, last)?)?;
+            save_base(history, &state_at(log, history, newest, last)?)?;
         }
     }
-    history.retire(log, retention).map_err(failed)
+    history.delete_old_segments(log, retention).map_err(io_error)
 }

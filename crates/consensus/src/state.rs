@@ -1,8 +1,9 @@
-//! What the parts of a member share: the newest view, who waits for what, and how the member is.
+//! The state that all tasks of a member share: the newest view, the waiting callers, the leader and the member's
+//! health.
 pub(crate) mod watermark;
 
 use crate::divergence::marker;
-use crate::divergence::state_hashes::Hashes;
+use crate::divergence::state_hashes::StateHashes;
 use crate::limits::REBUILDS_MAX;
 use crate::raft::runtime::{WatchReceiver, WatchSender, watch_channel};
 use crate::state::watermark::Watermark;
@@ -18,26 +19,26 @@ use store::publish::Published;
 use store::watch::Hub;
 use tokio::sync::Semaphore;
 
-/// How a member is. Anything but `Well` means that it serves nothing.
+/// A member's health. It serves requests only while it is `Healthy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Health {
     #[default]
-    Well,
+    Healthy,
     /// Its log can no longer be written or read.
     Disk(String),
-    /// What it wrote to its log is not there any more: another is to take its place.
+    /// Data in its log is damaged or lost. The member must be replaced.
     Damaged(String),
     /// Its state differs from that of a majority at this log index. It is marked and does not start again.
-    Diverged { index: u64, why: String },
-    /// The members differ at this log index, and no majority tells who is right.
-    Disputed { index: u64, why: String },
-    /// It is no member any more, and never will be again under its id.
+    Diverged { index: u64, reason: String },
+    /// The members differ at this log index, and no state has a majority.
+    Disputed { index: u64, reason: String },
+    /// The member was removed from the cluster, and cannot join again with the same id.
     Removed,
-    /// It was asked to stop, or Raft came to a fatal end.
+    /// The member was asked to stop, or Raft had a fatal error.
     Stopped(String),
 }
 
-/// Who leads, as this member knows it.
+/// The leader and the term, as this member knows them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     pub term: u64,
@@ -46,12 +47,12 @@ pub struct Leadership {
     pub here: bool,
 }
 
-/// Whose ids were given, as far as this member has applied the log.
+/// The member ids according to the applied entries.
 #[derive(Default)]
-struct Ids {
-    /// The highest that was ever given.
+struct MemberIds {
+    /// The highest id that was ever assigned.
     highest: u64,
-    /// Who is a member.
+    /// The ids of the current members.
     members: BTreeSet<u64>,
 }
 
@@ -64,18 +65,18 @@ pub(crate) struct MemberState {
     pub(crate) applied_term: WatchSender<u64>,
     /// The revision that the view has reached.
     pub(crate) revision: Watermark,
-    pub(crate) desk: PendingCommands,
-    pub(crate) hashes: Mutex<Hashes>,
+    pub(crate) pending: PendingCommands,
+    pub(crate) hashes: Mutex<StateHashes>,
     pub(crate) leadership: WatchSender<Leadership>,
-    /// This member's id; 0 if it stands alone.
+    /// This member's id, or 0 for a standalone member.
     me: u64,
-    ids: Mutex<Ids>,
+    ids: Mutex<MemberIds>,
     health: WatchSender<Health>,
     /// The past, for a member with a log.
     history: Option<History>,
-    /// Places for those who rebuild a past from the log.
+    /// Permits for rebuilding a past state from the log.
     pub(crate) rebuilding: Arc<Semaphore>,
-    /// Where the mark is set if its state differs.
+    /// The disk for the divergence marker.
     disk: Option<Arc<dyn Disk>>,
 }
 
@@ -87,7 +88,7 @@ impl Default for MemberState {
             applied: Watermark::default(),
             applied_term: watch_channel(0).0,
             revision: Watermark::default(),
-            desk: PendingCommands::default(),
+            pending: PendingCommands::default(),
             hashes: Mutex::default(),
             leadership: watch_channel(Leadership::default()).0,
             me: 0,
@@ -101,18 +102,18 @@ impl Default for MemberState {
 }
 
 impl MemberState {
-    /// A room with a past, and so many recent events for watchers.
+    /// Creates the state of a member that keeps `ring_events` recent events in memory for watchers.
     pub(crate) fn new(history: History, disk: Arc<dyn Disk>, ring_events: usize) -> Self {
         Self { history: Some(history), disk: Some(disk), hub: Hub::keeping(ring_events), ..Self::default() }
     }
 
-    /// The room of member `me`.
+    /// Sets the member's id.
     pub(crate) fn of(self, me: u64) -> Self {
         Self { me, ..self }
     }
 
-    /// The room of a member that has no others, and so always leads.
-    pub(crate) fn alone(history: Option<History>) -> Self {
+    /// Creates the state of a standalone member, which is always the leader.
+    pub(crate) fn standalone(history: Option<History>) -> Self {
         let leadership = Leadership { term: 1, leader: Some(1), here: true };
         Self { leadership: watch_channel(leadership).0, history, ..Self::default() }
     }
@@ -125,33 +126,33 @@ impl MemberState {
         self.health.borrow_watched().clone()
     }
 
-    pub(crate) fn healths(&self) -> WatchReceiver<Health> {
+    pub(crate) fn health_changes(&self) -> WatchReceiver<Health> {
         self.health.subscribe()
     }
 
-    /// The first illness is the one that is told.
-    pub(crate) fn fall_ill(&self, illness: Health) {
-        if let (Health::Diverged { index, why }, Some(disk)) = (&illness, &self.disk)
-            && let Err(error) = marker::set(&**disk, &format!("at log index {index}: {why}"))
+    /// Stops the member from serving. Only the first reason is kept.
+    pub(crate) fn mark_unhealthy(&self, reason: Health) {
+        if let (Health::Diverged { index, reason: error }, Some(disk)) = (&reason, &self.disk)
+            && let Err(error) = marker::write(&**disk, &format!("at log index {index}: {error}"))
         {
-            tracing::error!(%error, "that this member differs could not be noted: do not start it again");
+            tracing::error!(%error, "writing the divergence marker failed; do not restart this member, replace it");
         }
-        if self.becomes(illness) {
-            tracing::error!(illness = self.illness(), "this member serves no longer");
-        }
-    }
-
-    /// It was asked to stop, which is no illness.
-    pub(crate) fn retire(&self) {
-        if self.becomes(Health::Stopped("it was asked to".into())) {
-            tracing::info!("this member stops, as it was asked to");
+        if self.set_health(reason) {
+            tracing::error!(reason = self.unhealthy_reason(), "this member has stopped serving requests");
         }
     }
 
-    /// Whether it was well before: the first state that is another is the one that stays.
-    fn becomes(&self, state: Health) -> bool {
+    /// Records a requested stop, which is not logged as an error.
+    pub(crate) fn mark_stopped(&self) {
+        if self.set_health(Health::Stopped("a shutdown was requested".into())) {
+            tracing::info!("this member is stopping: a shutdown was requested");
+        }
+    }
+
+    /// Sets the health if the member is still healthy, and returns whether it did.
+    fn set_health(&self, state: Health) -> bool {
         let first = self.health.send_if_modified(|health| {
-            let first = *health == Health::Well;
+            let first = *health == Health::Healthy;
             if first {
                 *health = state;
             }
@@ -161,43 +162,43 @@ impl MemberState {
         first
     }
 
-    /// An error of the log that was met while it was read: where bytes are not what was written, nothing here is to be trusted.
-    pub(crate) fn met(&self, why: &LogError) {
-        if why.damaged() {
-            self.fall_ill(Health::Damaged(why.to_string()));
+    /// Marks the member as unhealthy if a read error shows that its log is damaged.
+    pub(crate) fn check_damage(&self, error: &LogError) {
+        if error.damaged() {
+            self.mark_unhealthy(Health::Damaged(error.to_string()));
         }
     }
 
-    /// Why this member serves nothing, if it does not.
-    pub(crate) fn illness(&self) -> Option<String> {
+    /// Returns the reason why this member serves no requests, or `None` if it is healthy.
+    pub(crate) fn unhealthy_reason(&self) -> Option<String> {
         match &*self.health.borrow_watched() {
-            Health::Well => None,
-            Health::Disk(why) => Some(format!("this member's disk failed: {why}")),
-            Health::Damaged(why) => Some(format!("{why}: another member is to take this one's place")),
-            Health::Diverged { index, why } => Some(format!(
-                "this member's state differs from the others' at log index {index} ({why}): let it join anew"
+            Health::Healthy => None,
+            Health::Disk(error) => Some(format!("this member's disk failed: {error}")),
+            Health::Damaged(error) => Some(format!("{error}: replace this member")),
+            Health::Diverged { index, reason: error } => Some(format!(
+                "this member's state differs from the others' at log index {index} ({error}): replace this member"
             )),
-            Health::Disputed { index, why } => {
-                Some(format!("the members' states differ at log index {index} and no majority agrees ({why})"))
+            Health::Disputed { index, reason: error } => {
+                Some(format!("the members' states differ at log index {index} and no majority agrees ({error})"))
             }
             Health::Removed => Some("this member was removed from the cluster".into()),
-            Health::Stopped(why) => Some(format!("this member has stopped: {why}")),
+            Health::Stopped(error) => Some(format!("this member has stopped: {error}")),
         }
     }
 
-    fn ids(&self) -> MutexGuard<'_, Ids> {
+    fn ids(&self) -> MutexGuard<'_, MemberIds> {
         self.ids.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// These are the members from here on, and no id up to `highest` is free. A member that finds itself missing serves no longer.
-    pub(crate) fn note_members(&self, highest: u64, members: BTreeSet<u64>) {
+    /// Records the current members and the highest id in use. This member stops serving if it is no longer among them.
+    pub(crate) fn set_members(&self, highest: u64, members: BTreeSet<u64>) {
         {
             let mut ids = self.ids();
             ids.highest = ids.highest.max(highest).max(members.last().copied().unwrap_or(0));
             ids.members = members;
         }
         if self.was_removed(self.me) {
-            self.fall_ill(Health::Removed);
+            self.mark_unhealthy(Health::Removed);
         }
     }
 
@@ -205,7 +206,7 @@ impl MemberState {
         self.ids().highest
     }
 
-    /// Whether `id` was a member and is none any more. Ids are given once, so what is true here stays true.
+    /// Whether member `id` was removed. Ids are never reused, so a true result stays true.
     pub(crate) fn was_removed(&self, id: u64) -> bool {
         let ids = self.ids();
         id > 0 && id <= ids.highest && !ids.members.is_empty() && !ids.members.contains(&id)
@@ -215,8 +216,8 @@ impl MemberState {
         *self.leadership.borrow_watched()
     }
 
-    /// `work`, unless it takes longer than `lead` lasts: what was asked of a leader that is gone is not waited for.
-    pub(crate) async fn while_led<T>(&self, lead: Leadership, work: impl Future<Output = T>) -> Option<T> {
+    /// Runs `work`, and cancels it with `None` when the leader or the term is no longer that of `lead`.
+    pub(crate) async fn until_leader_changes<T>(&self, lead: Leadership, work: impl Future<Output = T>) -> Option<T> {
         let mut leaderships = self.leaderships();
         let over = async {
             let same = |now: &Leadership| (now.term, now.leader) == (lead.term, lead.leader);

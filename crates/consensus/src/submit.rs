@@ -1,15 +1,16 @@
-//! Commands on their way into the log: taken in at any member, batched, stamped by the leader or forwarded to it, tried
-//! again with the same id while the outcome is in doubt. It never says that nothing happened when something may have.
+//! Submits commands to the log. Any member accepts them and batches them; the leader proposes the batch, and a follower
+//! forwards it. While an outcome is unknown, the command is retried with the same id. A command that may have been
+//! applied is never reported as refused.
 pub(crate) mod pending;
 
 use crate::limits::{
     BATCH_BYTES_LARGE, BATCH_BYTES_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX, LARGE_BATCHES_IN_FLIGHT_MAX,
-    QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_PATIENCE,
+    QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_TIMEOUT,
 };
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{Record, Term, Types};
-use crate::rpc::codec::{Answer, Request};
+use crate::rpc::codec::{Request, Response};
 use crate::state::{Leadership, MemberState};
 use api::command::{Change, Command, Entry, Outcome};
 use api::limits::{COMMAND_WRITES_MAX, ENTRY_COMMANDS_MAX};
@@ -26,49 +27,51 @@ use std::sync::Arc;
 use std::task::Poll;
 use tokio::sync::{mpsc, oneshot};
 
-/// Why a command has no outcome.
+/// The reason why a command has no outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SubmitError {
-    /// It was not accepted: no leader, or the member stops. It did not happen and will not.
+    /// The command was not applied and never will be: there is no leader, or the member is stopping.
     Unavailable(String),
-    /// It may have happened, or may happen yet. Submit it again with the same id to learn its outcome.
+    /// The command may have been applied, or may still be. Submit it again with the same id to learn its outcome.
     Unknown(String),
-    /// It is larger than a command may be.
+    /// The command exceeds a size limit.
     TooLarge(String),
 }
 
 impl std::fmt::Display for SubmitError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Unavailable(why) => write!(f, "not accepted, try again: {why}"),
-            Self::Unknown(why) => write!(f, "accepted, but its outcome is unknown; ask again with the same id: {why}"),
-            Self::TooLarge(why) => write!(f, "too large, split it: {why}"),
+            Self::Unavailable(error) => write!(f, "not accepted, try again: {error}"),
+            Self::Unknown(error) => {
+                write!(f, "accepted, but its outcome is unknown; ask again with the same id: {error}")
+            }
+            Self::TooLarge(error) => write!(f, "too large, split it: {error}"),
         }
     }
 }
 
 impl std::error::Error for SubmitError {}
 
-/// What became of one attempt to get commands into the log.
+/// The result of one attempt to append commands to the log.
 #[derive(Clone, Debug)]
 pub(crate) enum ProposalResult {
-    /// They are applied on the leader, in or before the entry at `index`.
+    /// The leader has applied the commands, at or before log index `index`.
     Applied {
         index: u64,
     },
-    NotTaken(String),
-    Doubt(String),
+    NotAccepted(String),
+    Unknown(String),
 }
 
-/// Commands that arrived together and share a fate.
+/// Commands that arrived together and go into the same entry.
 struct QueuedCommands {
     commands: Vec<Command>,
     bytes: usize,
-    /// Only a leader of this term may take them.
+    /// Only the leader of this term may propose the commands.
     epoch: Option<u64>,
-    /// Another member sent them here as the leader; they are not sent on.
+    /// Another member forwarded the commands. They are not forwarded a second time.
     forwarded: bool,
-    verdict: oneshot::Sender<ProposalResult>,
+    result: oneshot::Sender<ProposalResult>,
 }
 
 impl QueuedCommands {
@@ -86,118 +89,121 @@ impl QueuedCommands {
     }
 }
 
-/// The way into the log.
+/// The handle for submitting commands.
 #[derive(Clone)]
 pub(crate) struct Submitter {
-    room: Arc<MemberState>,
+    shared: Arc<MemberState>,
     queue: mpsc::Sender<QueuedCommands>,
 }
 
 impl Submitter {
     /// Starts the submit task of a member.
-    pub(crate) fn start(me: u64, room: Arc<MemberState>, raft: Raft, peers: Peers) -> Self {
+    pub(crate) fn start(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Peers) -> Self {
         let (queue, receiver) = mpsc::channel(QUEUE_COMMANDS_MAX);
-        let desk = Batcher { me, room: room.clone(), raft, peers, queue: receiver, held: None, stamped: Millis(0) };
-        rt::spawn("submit", desk.run());
-        Self { room, queue }
+        let batcher =
+            Batcher { me, shared: shared.clone(), raft, peers, queue: receiver, held: None, stamped: Millis(0) };
+        rt::spawn("submit", batcher.run());
+        Self { shared, queue }
     }
 
     /// Puts the command into the log and waits for its outcome in this member's own view.
     pub(crate) async fn submit(&self, command: Command, epoch: Option<u64>) -> Result<Outcome, SubmitError> {
-        let bytes = weigh(&command)?;
-        let deadline = rt::now().after(SUBMIT_PATIENCE);
-        let mut seat = self.room.desk.wait(command.id);
-        let mut leaderships = self.room.leaderships();
-        let mut doubt = None;
+        let bytes = checked_size(&command)?;
+        let deadline = rt::now().after(SUBMIT_TIMEOUT);
+        let mut waiter = self.shared.pending.wait(command.id);
+        let mut leaderships = self.shared.leaderships();
+        let mut unknown = None;
         let mut refusal = "there is no leader".to_owned();
         loop {
             let lead = *leaderships.borrow_and_update();
-            if let Some(illness) = self.room.illness() {
-                return Err(give_up(doubt, illness));
+            if let Some(reason) = self.shared.unhealthy_reason() {
+                return Err(give_up(unknown, reason));
             }
             if epoch.is_some_and(|epoch| !lead.here || lead.term != epoch) {
-                return Err(give_up(doubt, "this member no longer leads in that term".into()));
+                return Err(give_up(unknown, "this member no longer leads in that term".into()));
             }
             if lead.leader.is_some() {
-                let verdict = self.offer(vec![command.clone()], bytes, epoch, false);
-                let verdict = select(&mut seat.outcome, verdict);
-                match rt::timeout(deadline.since(rt::now()), verdict).await {
+                let result = self.enqueue(vec![command.clone()], bytes, epoch, false);
+                let result = select(&mut waiter.outcome, result);
+                match rt::timeout(deadline.since(rt::now()), result).await {
                     Some(Either::Left((Ok(outcome), _))) => return Ok(outcome),
-                    // The entry is in the log of a majority: it comes here as well, unless this member is cut off.
+                    // The entry is committed, so it will reach this member unless the network is partitioned.
                     Some(Either::Right((ProposalResult::Applied { index }, _))) => {
-                        doubt = Some(format!("it is in the log at {index}, which this member has not reached"));
-                        if let Some(Ok(outcome)) = rt::timeout(deadline.since(rt::now()), &mut seat.outcome).await {
+                        unknown = Some(format!(
+                            "the command is committed at log index {index}, which this member has not reached"
+                        ));
+                        if let Some(Ok(outcome)) = rt::timeout(deadline.since(rt::now()), &mut waiter.outcome).await {
                             return Ok(outcome);
                         }
                     }
-                    Some(Either::Right((ProposalResult::NotTaken(why), _))) => refusal = why,
-                    Some(Either::Right((ProposalResult::Doubt(why), _))) => doubt = Some(why),
+                    Some(Either::Right((ProposalResult::NotAccepted(error), _))) => refusal = error,
+                    Some(Either::Right((ProposalResult::Unknown(error), _))) => unknown = Some(error),
                     Some(Either::Left((Err(_), _))) => {
-                        return Err(SubmitError::Unknown("this member stops".into()));
+                        return Err(SubmitError::Unknown("this member is stopping".into()));
                     }
-                    None => doubt = Some("no answer in time".into()),
+                    None => unknown = Some("no answer in time".into()),
                 }
             }
             let left = deadline.since(rt::now());
             if left.is_zero() {
-                return Err(give_up(doubt, refusal));
+                return Err(give_up(unknown, refusal));
             }
             let change = Box::pin(leaderships.changed());
-            let pause = rt::timeout(left.min(RETRY_PAUSE), select(&mut seat.outcome, change)).await;
+            let pause = rt::timeout(left.min(RETRY_PAUSE), select(&mut waiter.outcome, change)).await;
             if let Some(Either::Left((Ok(outcome), _))) = pause {
                 return Ok(outcome);
             }
         }
     }
 
-    /// Commands that another member forwarded here.
+    /// Proposes commands that another member forwarded.
     pub(crate) async fn forwarded(&self, commands: Vec<Command>, epoch: Option<u64>) -> ProposalResult {
         let mut bytes = 0;
         for command in &commands {
-            match weigh(command) {
+            match checked_size(command) {
                 Ok(weight) => bytes += weight,
-                Err(why) => return ProposalResult::NotTaken(why.to_string()),
+                Err(error) => return ProposalResult::NotAccepted(error.to_string()),
             }
         }
         if commands.is_empty() || commands.len() > ENTRY_COMMANDS_MAX {
-            return ProposalResult::NotTaken(format!("{} commands at once", commands.len()));
+            return ProposalResult::NotAccepted(format!("a batch cannot have {} commands", commands.len()));
         }
-        self.offer(commands, bytes, epoch, true).await
+        self.enqueue(commands, bytes, epoch, true).await
     }
 
-    fn offer(
+    fn enqueue(
         &self,
         commands: Vec<Command>,
         bytes: usize,
         epoch: Option<u64>,
         forwarded: bool,
     ) -> BoxFuture<'static, ProposalResult> {
-        let (verdict, receiver) = oneshot::channel();
-        let group = QueuedCommands { commands, bytes, epoch, forwarded, verdict };
+        let (result, receiver) = oneshot::channel();
+        let group = QueuedCommands { commands, bytes, epoch, forwarded, result };
         match self.queue.try_send(group) {
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                futures::future::ready(ProposalResult::NotTaken(format!("{QUEUE_COMMANDS_MAX} commands wait already")))
-                    .boxed()
-            }
+            Err(mpsc::error::TrySendError::Full(_)) => futures::future::ready(ProposalResult::NotAccepted(format!(
+                "the queue is full: {QUEUE_COMMANDS_MAX} commands are waiting"
+            )))
+            .boxed(),
             Err(mpsc::error::TrySendError::Closed(_)) => {
-                futures::future::ready(ProposalResult::NotTaken("this member stops".into())).boxed()
+                futures::future::ready(ProposalResult::NotAccepted("this member is stopping".into())).boxed()
             }
             Ok(()) => receiver
-                .map(|verdict| verdict.unwrap_or_else(|_| ProposalResult::Doubt("this member stops".into())))
+                .map(|result| result.unwrap_or_else(|_| ProposalResult::Unknown("this member is stopping".into())))
                 .boxed(),
         }
     }
 }
 
-fn give_up(doubt: Option<String>, refusal: String) -> SubmitError {
-    match doubt {
-        Some(why) => SubmitError::Unknown(why),
+fn give_up(unknown: Option<String>, refusal: String) -> SubmitError {
+    match unknown {
+        Some(error) => SubmitError::Unknown(error),
         None => SubmitError::Unavailable(refusal),
     }
 }
 
-/// About how many bytes the command takes in the log.
-fn weigh(command: &Command) -> Result<usize, SubmitError> {
+/// Estimates the command's bytes in the log, and checks the limits.
+fn checked_size(command: &Command) -> Result<usize, SubmitError> {
     const HEAD: usize = 128;
     let bodies = command.writes.iter().map(|write| {
         let body = match &write.change {
@@ -217,58 +223,59 @@ fn weigh(command: &Command) -> Result<usize, SubmitError> {
     Ok(bytes)
 }
 
-type Flight = BoxFuture<'static, ()>;
+type InFlightBatch = BoxFuture<'static, ()>;
 
 /// The submit task.
 struct Batcher {
     me: u64,
-    room: Arc<MemberState>,
+    shared: Arc<MemberState>,
     raft: Raft,
     peers: Peers,
     queue: mpsc::Receiver<QueuedCommands>,
-    /// Did not fit into the batch before it.
+    /// Commands that did not fit into the previous batch.
     held: Option<QueuedCommands>,
-    /// The stamp of the last entry made here.
+    /// The timestamp of the last entry that this member proposed.
     stamped: Millis,
 }
 
 impl Batcher {
     async fn run(mut self) {
-        let mut flying: FuturesUnordered<Flight> = FuturesUnordered::new();
+        let mut in_flight: FuturesUnordered<InFlightBatch> = FuturesUnordered::new();
         loop {
             let first = match self.held.take() {
                 Some(group) => Some(group),
-                None => self.next(&mut flying).await,
+                None => self.next(&mut in_flight).await,
             };
             let Some(first) = first else { break };
-            let lead = self.room.leadership();
+            let lead = self.shared.leadership();
             let batch = self.gather(lead, first);
             let large = batch.iter().map(|group| group.bytes).sum::<usize>() >= BATCH_BYTES_LARGE;
-            flying.extend(self.send(lead, batch).await);
+            in_flight.extend(self.send(lead, batch).await);
             // An entry costs as much CPU as a dozen commands, so the next one collects commands until this one is applied.
-            while flying.len() >= if large { LARGE_BATCHES_IN_FLIGHT_MAX } else { 1 } {
-                flying.next().await;
+            while in_flight.len() >= if large { LARGE_BATCHES_IN_FLIGHT_MAX } else { 1 } {
+                in_flight.next().await;
             }
         }
-        while flying.next().await.is_some() {}
+        while in_flight.next().await.is_some() {}
     }
 
-    /// The next group; drives what is on its way meanwhile.
-    async fn next(&mut self, flying: &mut FuturesUnordered<Flight>) -> Option<QueuedCommands> {
+    /// Waits for the next commands, and polls the batches in flight meanwhile.
+    async fn next(&mut self, in_flight: &mut FuturesUnordered<InFlightBatch>) -> Option<QueuedCommands> {
         poll_fn(|context| {
-            while let Poll::Ready(Some(())) = Pin::new(&mut *flying).poll_next(context) {}
+            while let Poll::Ready(Some(())) = Pin::new(&mut *in_flight).poll_next(context) {}
             self.queue.poll_recv(context)
         })
         .await
     }
 
-    /// `first` and the groups that wait behind it, as many as fit into one entry. Groups that cannot go under `lead` are refused.
+    /// Collects `first` and as many queued commands as fit into one entry. Refuses those that cannot be sent under
+    /// `lead`.
     fn gather(&mut self, lead: Leadership, first: QueuedCommands) -> Vec<QueuedCommands> {
         let (mut batch, mut bytes, mut commands) = (Vec::new(), 0, 0);
         let waiting = std::iter::from_fn(|| self.queue.try_recv().ok());
         for group in std::iter::once(first).chain(waiting) {
-            if let Some(why) = group.refusal(self.me, lead) {
-                tell(vec![group.verdict], &ProposalResult::NotTaken(why.into()));
+            if let Some(error) = group.refusal(self.me, lead) {
+                notify(vec![group.result], &ProposalResult::NotAccepted(error.into()));
                 continue;
             }
             bytes += group.bytes;
@@ -283,12 +290,12 @@ impl Batcher {
     }
 
     /// Proposes a batch, or forwards it to the leader; `None` if it is empty or was refused at once.
-    async fn send(&mut self, lead: Leadership, batch: Vec<QueuedCommands>) -> Option<Flight> {
+    async fn send(&mut self, lead: Leadership, batch: Vec<QueuedCommands>) -> Option<InFlightBatch> {
         let mut commands = Vec::new();
         let mut callers = Vec::with_capacity(batch.len());
         for group in batch {
             commands.extend(group.commands);
-            callers.push(group.verdict);
+            callers.push(group.result);
         }
         if callers.is_empty() {
             None
@@ -299,40 +306,40 @@ impl Batcher {
         }
     }
 
-    /// The leader stamps the commands and hands them to Raft.
+    /// Adds the timestamp and proposes the commands to Raft as one entry.
     async fn propose(
         &mut self,
         term: u64,
         commands: Vec<Command>,
         callers: Vec<oneshot::Sender<ProposalResult>>,
-    ) -> Option<Flight> {
-        self.stamped = self.stamped.max(self.room.published.view().time()).max(Millis(rt::wall()));
+    ) -> Option<InFlightBatch> {
+        self.stamped = self.stamped.max(self.shared.published.view().time()).max(Millis(rt::wall()));
         let entry = Entry { time: self.stamped, epoch: term, commands };
         let bytes = match record::encode(&entry) {
             Ok(bytes) => bytes,
-            Err(why) => {
-                tell(callers, &ProposalResult::NotTaken(why.to_string()));
+            Err(error) => {
+                notify(callers, &ProposalResult::NotAccepted(error.to_string()));
                 return None;
             }
         };
         let (responder, receiver) = ProgressResponder::<Types, _>::complete_only();
         let write =
             self.raft.write(Record { time: entry.time, bytes }).with_leader(Term::new(term)).responder(responder);
-        if let Err(why) = write.await {
-            tell(callers, &ProposalResult::Doubt(why.to_string()));
+        if let Err(error) = write.await {
+            notify(callers, &ProposalResult::Unknown(error.to_string()));
             return None;
         }
         let flight = async move {
-            let verdict = match receiver.await {
+            let result = match receiver.await {
                 Ok(Ok(done)) => ProposalResult::Applied { index: done.log_id.index },
-                // Whatever goes wrong after a leader has been given it, it may have reached others.
-                Ok(Err(why)) => {
-                    tracing::debug!(%why, "an entry was not agreed while this member led");
-                    ProposalResult::Doubt("this member ceased to lead before a majority had it".into())
+                // The entry may have reached other members, so its outcome is unknown after any error.
+                Ok(Err(error)) => {
+                    tracing::debug!(%error, "lost leadership before an entry was committed; its commands are retried");
+                    ProposalResult::Unknown("this member lost leadership before the command was committed".into())
                 }
-                Err(_) => ProposalResult::Doubt("Raft stopped".into()),
+                Err(_) => ProposalResult::Unknown("Raft stopped".into()),
             };
-            tell(callers, &verdict);
+            notify(callers, &result);
         };
         Some(flight.boxed())
     }
@@ -344,37 +351,37 @@ impl Batcher {
         leader: u64,
         commands: Vec<Command>,
         callers: Vec<oneshot::Sender<ProposalResult>>,
-    ) -> Option<Flight> {
+    ) -> Option<InFlightBatch> {
         let entry = Entry { time: Millis(0), epoch: 0, commands };
         let record = match record::encode(&entry) {
             Ok(record) => record,
-            Err(why) => {
-                tell(callers, &ProposalResult::NotTaken(why.to_string()));
+            Err(error) => {
+                notify(callers, &ProposalResult::NotAccepted(error.to_string()));
                 return None;
             }
         };
-        let answer = self.peers.ask_id(leader, &Request::Forward { epoch: None, record }, FORWARD_WAIT_MAX);
-        let room = self.room.clone();
+        let response = self.peers.call_id(leader, &Request::Forward { epoch: None, record }, FORWARD_WAIT_MAX);
+        let shared = self.shared.clone();
         let flight = async move {
-            let answer = room.while_led(lead, answer).await;
-            let verdict = match answer.unwrap_or_else(|| Ok(Answer::Doubt("the leader was lost".into()))) {
-                Ok(Answer::Forwarded { index }) => ProposalResult::Applied { index },
-                Ok(Answer::NotTaken(why)) => ProposalResult::NotTaken(why),
-                Ok(Answer::Removed) => ProposalResult::NotTaken("this member was removed".into()),
-                Ok(Answer::Doubt(why) | Answer::Refused(why)) => ProposalResult::Doubt(why),
-                Ok(_) => ProposalResult::Doubt("the leader answered something else".into()),
-                Err(why) if why.delivered() => ProposalResult::Doubt(why.to_string()),
-                Err(why) => ProposalResult::NotTaken(why.to_string()),
+            let response = shared.until_leader_changes(lead, response).await;
+            let result = match response.unwrap_or_else(|| Ok(Response::Unknown("the leader was lost".into()))) {
+                Ok(Response::Forwarded { index }) => ProposalResult::Applied { index },
+                Ok(Response::NotAccepted(error)) => ProposalResult::NotAccepted(error),
+                Ok(Response::Removed) => ProposalResult::NotAccepted("this member was removed".into()),
+                Ok(Response::Unknown(error) | Response::Refused(error)) => ProposalResult::Unknown(error),
+                Ok(_) => ProposalResult::Unknown("the leader sent an unexpected response".into()),
+                Err(error) if error.delivered() => ProposalResult::Unknown(error.to_string()),
+                Err(error) => ProposalResult::NotAccepted(error.to_string()),
             };
-            tell(callers, &verdict);
+            notify(callers, &result);
         };
         Some(flight.boxed())
     }
 }
 
-fn tell(callers: Vec<oneshot::Sender<ProposalResult>>, verdict: &ProposalResult) {
+fn notify(callers: Vec<oneshot::Sender<ProposalResult>>, result: &ProposalResult) {
     for caller in callers {
-        // It may have had its outcome already, and gone.
-        let _ = caller.send(verdict.clone());
+        // The caller may have received its outcome already.
+        let _ = caller.send(result.clone());
     }
 }

@@ -1,4 +1,4 @@
-//! A member whose state differs from the others' stops, says so, and does not serve again when it is started again.
+//! A diverged member stops, reports the reason, and does not serve after a restart.
 
 use crate::net::{Network, Setup, done, leader, put};
 use api::command::Condition;
@@ -12,7 +12,7 @@ type Test = Result<(), Box<dyn std::error::Error>>;
 async fn ill(member: &Member) -> Health {
     for _ in 0..1_000 {
         let health = member.status().health;
-        if health != Health::Well {
+        if health != Health::Healthy {
             return health;
         }
         rt::sleep(Duration::from_millis(10)).await;
@@ -20,7 +20,7 @@ async fn ill(member: &Member) -> Health {
     panic!("it is still well: {:?}", member.status());
 }
 
-/// Writes something, and then tries it again.
+/// Submits commands, and then retries one of them.
 async fn twice(member: &Member) {
     done(&member.submit(put(100, "a", "x", Condition::Absent)).await.expect("is done"));
     for (id, value) in [(101, "y"), (102, "z"), (101, "y")] {
@@ -34,7 +34,7 @@ async fn differing(leads: bool) -> (Network, Vec<Member>, Vec<MemoryDisk>) {
     let wrong = Setup { tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() }, ..Setup::default() };
     let (members, disks) = network.three_with(&[Setup::default(), Setup::default(), wrong]).await;
     if leads {
-        members[0].hand_over(Some(3)).await.expect("it is asked");
+        members[0].transfer_leadership(Some(3)).await.expect("it is asked");
         while leader(&members).await != 2 {
             rt::sleep(Duration::from_millis(10)).await;
         }
@@ -52,7 +52,7 @@ async fn a_member_that_differs_stops_for_good_whether_it_leads_or_not() -> Test 
         assert!(matches!(health, Health::Diverged { .. }), "{health:?}");
         assert!(members[2].submit(put(2, "b", "x", Condition::Absent)).await.is_err(), "it serves no writes");
         assert!(members[2].linearizable().await.is_err(), "and no reads");
-        // The others go on, and it does not come back, not even with a fold that is right again.
+        // The other members continue. The diverged member does not start again, even without the bug.
         done(&members[0].submit(put(3, "c", "x", Condition::Absent)).await?);
         network.kill(3).await;
         for _ in 0..2 {
@@ -60,11 +60,11 @@ async fn a_member_that_differs_stops_for_good_whether_it_leads_or_not() -> Test 
             let Err(StartError::Diverged(why)) = again.map(|_| ()) else { panic!("it serves again") };
             assert!(why.contains("on a majority"), "{why}");
         }
-        // One command puts another in its place.
+        // One call replaces it.
         let four = network.start(4, MemoryDisk::default()).await;
         members[0].replace(3, Network::info(4)).await?;
         assert_eq!(four.linearizable().await?.hash(), members[0].linearizable().await?.hash());
-        assert_eq!((members[0].status().health, four.status().health), (Health::Well, Health::Well));
+        assert_eq!((members[0].status().health, four.status().health), (Health::Healthy, Health::Healthy));
     }
     Ok(())
 }
@@ -80,7 +80,7 @@ async fn without_a_majority_nobody_is_condemned() -> Test {
     let old = leader(&two).await;
     let health = ill(&two[old]).await;
     assert!(matches!(health, Health::Disputed { .. }), "{health:?}");
-    // The third decides: who led may start again if it was right, and the wrong one is found.
+    // The third member decides: the former leader may start again if it was right, and the diverged member is found.
     network.kill([1, 3][old]).await;
     network.start(2, disks[1].clone()).await;
     if old == 0 {

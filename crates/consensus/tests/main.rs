@@ -1,4 +1,4 @@
-//! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+//! All integration tests of this crate. They share one executable, because linking is slow.
 mod divergence;
 mod net;
 mod quorum;

@@ -155,9 +155,9 @@ async fn members_join_leave_and_are_replaced() -> Test {
     let four = network.start(4, MemoryDisk::default()).await;
     members[1].replace(3, Network::info(4)).await?;
     assert!(name_is(&*four.linearizable().await?, "a"));
-    let ids: Vec<u64> = four.members().iter().map(|standing| standing.info.id).collect();
+    let ids: Vec<u64> = four.members().iter().map(|entry| entry.info.id).collect();
     assert_eq!(ids, [1, 2, 4]);
-    assert!(four.members().iter().all(|standing| standing.voter));
+    assert!(four.members().iter().all(|entry| entry.voter));
     assert!(members[0].add(Network::info(3)).await.is_err(), "an id is given once");
     assert!(members[0].free_id() >= 5);
     let old = leader(&[members[0].clone(), members[1].clone(), four.clone()]).await;
@@ -186,16 +186,16 @@ async fn who_was_removed_learns_it_and_serves_nothing_more() -> Test {
     let network = Network::default();
     let (members, disks) = network.three().await;
     done(&members[0].submit(put(1, "a", "x", Condition::Absent)).await?);
-    // One that was away meanwhile learns it when it is back.
+    // A member that was down learns of its removal when it restarts.
     network.kill(3).await;
     members[0].remove(3).await?;
     let three = network.start(3, disks[2].clone()).await;
     removed(&three).await;
-    assert!(three.illness().is_some_and(|why| why.contains("was removed")));
+    assert!(three.unhealthy_reason().is_some_and(|why| why.contains("was removed")));
     let refused = three.submit(put(2, "b", "x", Condition::Absent)).await;
     assert!(matches!(refused, Err(SubmitError::Unavailable(_) | SubmitError::Unknown(_))), "{refused:?}");
     assert!(three.linearizable().await.is_err());
-    // The leader of two leaves too, with the other's vote, and the other goes on alone.
+    // The leader of two members is removed too, and the other member continues alone.
     let old = leader(&members[..2]).await;
     members[1 - old].remove(old as u64 + 1).await?;
     removed(&members[old]).await;
@@ -215,7 +215,7 @@ async fn a_new_member_takes_place_and_name_of_a_lost_one() -> Test {
     network.kill(lost_id).await;
     let namesake = move |id| consensus::MemberInfo { name: format!("m{lost_id}"), ..Network::info(id) };
     assert!(other.add(namesake(4)).await.is_err(), "the name is taken, unless its member is to go");
-    // One that began to take the place and is lost before it has a vote is in nobody's way.
+    // A replacement that failed before it became a voter does not block the next one.
     network.isolate(4);
     network.start_as(namesake(4), MemoryDisk::default()).await;
     let began = other.clone();
@@ -225,13 +225,13 @@ async fn a_new_member_takes_place_and_name_of_a_lost_one() -> Test {
     }
     let five = network.start_as(namesake(5), MemoryDisk::default()).await;
     other.replace(lost_id, namesake(5)).await?;
-    // Asked twice, as after an answer that was lost.
+    // The request is repeated, as after a lost response.
     other.replace(lost_id, namesake(5)).await?;
     assert!(name_is(&*five.linearizable().await?, "a"));
-    let standings = five.members();
-    let named = standings.iter().filter(|standing| standing.info.name == format!("m{lost_id}"));
-    assert_eq!(named.map(|standing| (standing.info.id, standing.voter)).collect::<Vec<_>>(), [(5, true)]);
-    assert_eq!(standings.len(), 3);
+    let entries = five.members();
+    let named = entries.iter().filter(|entry| entry.info.name == format!("m{lost_id}"));
+    assert_eq!(named.map(|entry| (entry.info.id, entry.voter)).collect::<Vec<_>>(), [(5, true)]);
+    assert_eq!(entries.len(), 3);
     Ok(())
 }
 
@@ -246,11 +246,11 @@ async fn changes_at_the_same_time_are_made_one_after_another() -> Test {
     let added = members[at].add(Network::info(4));
     let (one, two, three) =
         futures::future::join3(added, other.replace(gone, Network::info(5)), other.remove(gone)).await;
-    // Whoever comes last may find that there is nothing left to replace, and then only adds.
+    // The last request may find nothing to replace, and then only adds its member.
     one?;
     two?;
     three?;
-    let ids: Vec<u64> = network.member(5).members().iter().map(|standing| standing.info.id).collect();
+    let ids: Vec<u64> = network.member(5).members().iter().map(|entry| entry.info.id).collect();
     let wanted: Vec<u64> = (1..=5).filter(|id| *id != gone).collect();
     assert_eq!(ids, wanted, "nobody's change undid another's");
     Ok(())
@@ -263,7 +263,7 @@ async fn leadership_is_handed_over_and_seen() -> Test {
     let old = leader(&members).await;
     let term = members[old].leading().expect("it leads");
     let mut seen = members[old].leadership();
-    members[old].hand_over(None).await?;
+    members[old].transfer_leadership(None).await?;
     while members[old].leading().is_some() {
         seen.changed().await;
     }
@@ -290,7 +290,7 @@ async fn bad_bytes_are_answered_and_change_nothing() -> Test {
             *byte = (state >> 56) as u8;
         }
         if length % 2 == 0 && bytes.len() > 1 {
-            // A right head, so that the reader goes on.
+            // A valid header makes the decoder read further.
             bytes[0] = 1;
             bytes[1] %= 12;
             if [2, 3, 4, 5].contains(&bytes[1]) {
@@ -300,7 +300,7 @@ async fn bad_bytes_are_answered_and_change_nothing() -> Test {
         assert!(!members[1].serve(1, Bytes::from(bytes)).await.is_empty());
     }
     done(&members[1].submit(put(2, "b", "x", Condition::Absent)).await?);
-    assert_eq!(members[1].status().health, Health::Well);
+    assert_eq!(members[1].status().health, Health::Healthy);
     Ok(())
 }
 
@@ -392,7 +392,7 @@ fn any(id: u32) -> Condition {
 
 #[tokio::test]
 async fn a_member_alone_has_a_past_too() -> Test {
-    let member = Member::alone();
+    let member = Member::standalone();
     let mut revisions = Vec::new();
     for id in 0..5u32 {
         revisions.push(done(&member.submit(put(u128::from(id) + 1, "a", &format!("{id}"), any(id))).await?));

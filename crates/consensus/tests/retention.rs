@@ -1,10 +1,10 @@
-//! The past that is not kept goes, and nothing else: reads in retention, restarts, joins and replays stay right. And checkpoints may
-//! fail or be lost.
+//! Retention deletes only old history: reads, restarts, joins and replays stay correct, even if checkpoints fail or are
+//! lost.
 
 use crate::net::{Network, Setup, done, put};
 use api::command::Condition;
 use api::revision::Revision;
-use consensus::{CheckpointStore, Health, Kept, Member, RetentionPolicy, Tuning};
+use consensus::{Checkpoint, CheckpointStore, Health, Member, RetentionPolicy, Tuning};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,8 +49,8 @@ async fn eventually(what: &str, check: impl Fn() -> bool) {
     panic!("{what}");
 }
 
-/// Whether the log is within 40 KiB, but for the segments at both ends, and for as much as the state beside it takes: less is not
-/// taken away at once, for each time costs as much.
+/// Whether the log is within 40 KiB, plus the segments at both ends, plus the size of a base snapshot. Retention never
+/// frees less than that size at once.
 fn shrunk(disk: &MemoryDisk) -> bool {
     let bytes = |prefix: &str| -> usize {
         disk.contents().iter().filter(|(name, _)| name.starts_with(prefix)).map(|(_, bytes)| bytes.len()).sum()
@@ -58,12 +58,13 @@ fn shrunk(disk: &MemoryDisk) -> bool {
     bytes("base-") > 0 && bytes("segment-") <= (40 << 10) + 2 * (8 << 10) + bytes("base-")
 }
 
-/// The directory as a killed process leaves it. Killed here, a member may have a thread that takes segments away still.
+/// Copies the directory as a killed process leaves it. In this test a stopped member may still have a thread that
+/// deletes segments.
 fn left(disk: &MemoryDisk) -> MemoryDisk {
     MemoryDisk::from(disk.contents())
 }
 
-/// What the directory says by itself, without the member.
+/// Replays the directory without its member.
 fn replayed(disk: &MemoryDisk) -> (Revision, StateHash, Revision) {
     let log = store::replay::open(Arc::new(left(disk))).expect("opens");
     let history = History::open(log.reader().clone()).expect("opens");
@@ -88,7 +89,7 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
         let mut early = member.watch(EVERYTHING, Revision(first.0 - 1)).expect("it is told when it reads");
         let behind = early.next().await.expect_err("it is gone");
         assert!(behind.oldest >= first);
-        // What is kept may go while it is read: then, and only then, a read says that it is gone.
+        // Retention continues during the test. A read may fail only if its revision was deleted meanwhile.
         for (revision, hash) in made.iter().filter(|(revision, _)| *revision >= first) {
             match member.view_at(*revision).await? {
                 Some(view) => assert_eq!(view.hash(), *hash, "{revision}"),
@@ -113,7 +114,7 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
             }
         }
     }
-    // Again from the disks: once as they are, once without what can be rebuilt.
+    // Restart from the disks: first as they are, then without checkpoints.
     let hash = members[0].view().hash();
     for lost in [false, true] {
         for id in 1..=3 {
@@ -161,7 +162,7 @@ async fn who_joins_by_a_snapshot_has_all_it_needs_beside_its_log() -> Test {
     let view = four.linearizable().await?;
     assert_eq!((view.hash(), view.hash()), (hash, members[0].linearizable().await?.hash()));
     assert_eq!(four.members().len(), 3, "who the members are is known without the checkpoint");
-    // It keeps no more than the others as time goes on.
+    // Retention also works on the new member.
     write(&four, 460..900).await;
     eventually("the log shrinks", || shrunk(&disk)).await;
     network.kill(4).await;
@@ -181,7 +182,7 @@ async fn a_follower_that_was_away_is_waited_for_or_sent_a_snapshot() -> Test {
     let disk = left(&disks[2]);
     let three = network.try_start(3, disk.clone(), &setup).await?;
     assert_eq!(three.reached(made[449].0).await.hash(), made[449].1);
-    assert_eq!(three.status().health, Health::Well);
+    assert_eq!(three.status().health, Health::Healthy);
     network.kill(3).await;
     assert_eq!(replayed(&disk).1, made[449].1, "its log goes on after the snapshot");
     Ok(())
@@ -191,12 +192,12 @@ async fn a_follower_that_was_away_is_waited_for_or_sent_a_snapshot() -> Test {
 async fn what_is_old_goes_and_what_is_young_stays() -> Test {
     let network = Network::default();
     let mut setup = small(None);
-    // Long beside what sixty writes may take on a busy machine: the young must be young together.
+    // This is much longer than sixty writes take on a busy machine, so that none of them expires.
     setup.tuning.keep.age = Some(Duration::from_secs(4));
     let (members, disks) = network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
     let old = write(&members[0], 0..300).await;
     rt::sleep(Duration::from_secs(5)).await;
-    // Time is what the log says: without entries nothing grows old.
+    // Retention uses the log's timestamps, so entries expire only when new ones arrive.
     let young = write(&members[0], 300..360).await;
     let all_gone = || members.iter().all(|member| member.oldest() > old[250].0);
     eventually("what is old goes", all_gone).await;
@@ -224,15 +225,15 @@ async fn by_itself_everything_stays() -> Test {
     Ok(())
 }
 
-/// A database that fails whatever it is asked.
+/// A checkpoint store whose calls all fail.
 struct Broken;
 
 impl CheckpointStore for Broken {
-    fn newest(&self) -> io::Result<Option<Kept>> {
+    fn newest(&self) -> io::Result<Option<Checkpoint>> {
         Err(io::Error::other("the database cannot be read"))
     }
 
-    fn save(&self, _: &Kept) -> io::Result<()> {
+    fn save(&self, _: &Checkpoint) -> io::Result<()> {
         Err(io::Error::other("the database cannot be written"))
     }
 }
@@ -249,7 +250,7 @@ async fn checkpoints_that_fail_stop_nobody_and_lose_nothing() -> Test {
         }
         for member in &members {
             assert_eq!(member.reached(made[399].0).await.hash(), made[399].1);
-            assert_eq!(member.status().health, Health::Well);
+            assert_eq!(member.status().health, Health::Healthy);
         }
         for id in 1..=3 {
             network.kill(id).await;

@@ -175,7 +175,7 @@ mod tests {
 
     #[tokio::test]
     async fn slices_follow_the_members() {
-        let member = Member::alone();
+        let member = Member::standalone();
         assert!(reconcile(&member.view(), &at(&["10.0.0.1:6443"])).is_empty(), "there is no namespace yet");
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}});
         let change = Change::Put(api::kinds::body("namespaces", &namespace).expect("a body"));

@@ -1,6 +1,6 @@
 //! A member's checkpoints in RocksDB: the adapter of consensus' port. What changed since the last one is written, not the state. It can
 //! be deleted at any time, and fail at any time: it is rebuilt from the log, and a database that failed is begun anew with the next.
-use consensus::{CheckpointStore, Kept};
+use consensus::{Checkpoint as CheckpointData, CheckpointStore};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ pub(crate) struct Checkpoints {
 impl Checkpoints {
     /// What is in `path`; what cannot be opened is begun anew.
     pub(crate) fn open(path: PathBuf) -> Self {
-        let opened = Checkpoint::open_or_begin(&path);
+        let opened = Checkpoint::open_or_recreate(&path);
         let inner = opened.inspect_err(|why| tracing::warn!(%why, "there are no checkpoints for now")).ok();
         Self { path, inner: Mutex::new(inner) }
     }
@@ -26,18 +26,18 @@ impl Checkpoints {
 
     /// An empty one in the place of one that failed.
     fn begin(&self) -> Result<Checkpoint, CheckpointError> {
-        let mut begun = Checkpoint::open_or_begin(&self.path)?;
+        let mut begun = Checkpoint::open_or_recreate(&self.path)?;
         begun.clear()?;
         Ok(begun)
     }
 }
 
 impl CheckpointStore for Checkpoints {
-    fn newest(&self) -> io::Result<Option<Kept>> {
+    fn newest(&self) -> io::Result<Option<CheckpointData>> {
         let mut inner = self.lock();
         let Some(checkpoint) = inner.as_mut() else { return Ok(None) };
         match checkpoint.load() {
-            Ok(found) => Ok(found.map(|(state, chain, note)| Kept { state, chain, note })),
+            Ok(found) => Ok(found.map(|(state, chain, note)| CheckpointData { state, chain, note })),
             Err(why) => {
                 tracing::warn!(%why, "the checkpoint is made anew");
                 if checkpoint.clear().is_err() {
@@ -48,7 +48,7 @@ impl CheckpointStore for Checkpoints {
         }
     }
 
-    fn save(&self, kept: &Kept) -> io::Result<()> {
+    fn save(&self, kept: &CheckpointData) -> io::Result<()> {
         let mut inner = self.lock();
         // Taken out: what fails is not used again.
         let mut checkpoint = match inner.take() {
@@ -67,8 +67,8 @@ mod tests {
     use store::log::frame::ChainHash;
     use store::state::State;
 
-    fn kept(note: &[u8]) -> Kept {
-        Kept { state: State::default(), chain: ChainHash::default(), note: note.to_vec() }
+    fn kept(note: &[u8]) -> CheckpointData {
+        CheckpointData { state: State::default(), chain: ChainHash::default(), note: note.to_vec() }
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl Certificates {
             if let Some(term) = self.member.leading() {
                 let view = self.member.view();
                 // Requests that wait for somebody are not read again while nothing changes.
-                if !settled.is_of(&view) && self.look(term, &view).await {
+                if !settled.is_current(&view) && self.look(term, &view).await {
                     settled = view.part(&JUDGED);
                 }
             }
@@ -191,7 +191,7 @@ mod tests {
     }
 
     async fn after(value: &Value) -> Value {
-        let member = Member::alone();
+        let member = Member::standalone();
         let authority = Arc::new(Authority::found("c", Millis(rt::wall())).expect("founded"));
         let api = ApiServer::new(apiserver::state::ServerConfig::new(member.clone()));
         apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");

@@ -120,8 +120,11 @@ impl LinkServer {
             let ids = u128::from_be_bytes(ids);
             let (from, to) = ((ids >> 64) as u64, ids as u64);
             let Some(request) = receiver.frame().await? else { return Ok(()) };
-            let answer =
-                if to == self.member.id() { self.member.serve(from, request).await } else { consensus::not_here(to) };
+            let answer = if to == self.member.id() {
+                self.member.serve(from, request).await
+            } else {
+                consensus::wrong_member_response(to)
+            };
             sender.frame(&answer).await?;
             return sender.finish().await;
         }
@@ -186,11 +189,11 @@ impl LinkServer {
     pub fn status(&self) -> MemberStatus {
         let status = self.member.status();
         let health = match status.health {
-            Health::Well => "well".to_owned(),
+            Health::Healthy => "well".to_owned(),
             Health::Disk(why) => format!("its disk fails: {why}"),
             Health::Damaged(why) => format!("its log is damaged: {why}"),
-            Health::Diverged { index, why } => format!("its state differs at log index {index}: {why}"),
-            Health::Disputed { index, why } => format!("the members differ at log index {index}: {why}"),
+            Health::Diverged { index, reason: why } => format!("its state differs at log index {index}: {why}"),
+            Health::Disputed { index, reason: why } => format!("the members differ at log index {index}: {why}"),
             Health::Removed => "it was removed".to_owned(),
             Health::Stopped(why) => format!("stopped: {why}"),
         };

@@ -148,15 +148,15 @@ impl Running {
     pub async fn failed(&self) -> ControlError {
         loop {
             match self.wired.member.status().health {
-                Health::Well => rt::sleep(HEALTH_POLL).await,
+                Health::Healthy => rt::sleep(HEALTH_POLL).await,
                 Health::Disk(why) => return ControlError::Log(format!("the log can no longer be written: {why}")),
                 Health::Damaged(why) => return ControlError::Lost(why),
-                Health::Diverged { index, why } => {
+                Health::Diverged { index, reason: why } => {
                     return ControlError::Lost(format!(
                         "this member's state differs from the other members' at log index {index} ({why})"
                     ));
                 }
-                Health::Disputed { index, why } => {
+                Health::Disputed { index, reason: why } => {
                     return ControlError::Disputed(format!(
                         "the members' states differ at log index {index} and no majority agrees ({why})"
                     ));
@@ -179,7 +179,7 @@ impl Running {
         stop.stop();
         if member.leading().is_some() {
             // The others need not wait for an election. If there are none, nothing is lost.
-            let _ = rt::timeout(LEADING_POLL * 10, member.hand_over(None)).await;
+            let _ = rt::timeout(LEADING_POLL * 10, member.transfer_leadership(None)).await;
         }
         self.server.stop().await;
         for task in tasks {

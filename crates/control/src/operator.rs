@@ -57,7 +57,7 @@ impl Operator {
                 let force = operation.body["force"].as_bool().unwrap_or(false);
                 self.replace(by, &text("name"), force).await.map(Answer::Value)
             }
-            ("member/lead", true) => self.hand_over(by, &text("name")).await.map(Answer::Value),
+            ("member/lead", true) => self.transfer_leadership(by, &text("name")).await.map(Answer::Value),
             ("log", false) => self.log(number("from"), number("to"), number("after")).await,
             ("load", true) => {
                 let load = load_generator::Load {
@@ -228,7 +228,7 @@ pub fn log_line(line: &Line) -> Value {
         "chain": line.chain.to_string(),
         "first": line.revisions.map(|(first, _)| first.0),
         "last": line.revisions.map(|(_, last)| last.0),
-        "members": consensus::standings_in(&line.membership).map(|standings| members(&standings)),
+        "members": consensus::decode_members(&line.membership).map(|standings| members(&standings)),
         "commands": line.commands.iter().map(command).collect::<Vec<_>>(),
     })
 }

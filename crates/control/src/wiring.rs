@@ -80,7 +80,7 @@ pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let tasks = vec![rt::spawn("door", door.clone().run(sessions, stop.clone()))];
         let authority = match authority {
             Some(authority) if identity.founder => {
-                member.found().await.map_err(|why| ControlError::Log(why.to_string()))?;
+                member.bootstrap().await.map_err(|why| ControlError::Log(why.to_string()))?;
                 authority
             }
             authority => enter(&member, &peers, &identity, &info, authority).await?,

@@ -85,7 +85,7 @@ async fn copied(member: &Member, name: &str, data: &Value) -> u64 {
 
 #[tokio::test]
 async fn what_is_there_and_what_comes_is_decided() {
-    let (member, stop) = (Member::alone(), Stop::default());
+    let (member, stop) = (Member::standalone(), Stop::default());
     put(&member, "of-a", json!({"x": "before"})).await;
     let running = rt::spawn(
         "decide",
@@ -111,7 +111,7 @@ async fn what_is_there_and_what_comes_is_decided() {
 
 #[tokio::test]
 async fn a_timer_becomes_an_entry_and_is_kept() {
-    let (member, stop) = (Member::alone(), Stop::default());
+    let (member, stop) = (Member::standalone(), Stop::default());
     rt::spawn("decide", controller_manager::run(member.clone(), vec![Reconciler::Controller(COPIER)], stop.clone()));
     let at = rt::wall() + 400;
     put(&member, "of-late", json!({"at": at.to_string()})).await;
@@ -124,7 +124,7 @@ async fn a_timer_becomes_an_entry_and_is_kept() {
 
 #[tokio::test]
 async fn under_contention_the_last_word_is_copied() {
-    let (member, stop) = (Member::alone(), Stop::default());
+    let (member, stop) = (Member::standalone(), Stop::default());
     rt::spawn("decide", controller_manager::run(member.clone(), vec![Reconciler::Controller(COPIER)], stop.clone()));
     for round in 0..200 {
         put(&member, "of-hot", json!({"x": round.to_string()})).await;
@@ -137,7 +137,7 @@ async fn under_contention_the_last_word_is_copied() {
 
 #[tokio::test]
 async fn a_defect_in_one_decision_leaves_the_others_alone() {
-    let (member, stop) = (Member::alone(), Stop::default());
+    let (member, stop) = (Member::standalone(), Stop::default());
     let clumsy = Controller { decide: copy_badly, ..COPIER };
     let running = rt::spawn(
         "decide",

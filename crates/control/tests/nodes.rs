@@ -115,7 +115,7 @@ fn node_object(name: &str) -> Box<RawValue> {
 
 #[tokio::test]
 async fn a_node_is_told_what_concerns_it_and_reports() {
-    let member = Member::alone();
+    let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     put(&member, "configmaps", settings("1")).await;
     let mine = put(&member, "pods", pod("mine", "n1")).await;
@@ -157,7 +157,7 @@ async fn certificate(session: &Session, key: Option<&Key>) -> CertificateAnswer 
 /// Node and certificate belong together: who deletes the Node shuts its machine out, until that has a new token.
 #[tokio::test]
 async fn a_deleted_node_is_not_registered_again() {
-    let (member, now) = (Member::alone(), Millis(rt::wall()));
+    let (member, now) = (Member::standalone(), Millis(rt::wall()));
     let authority = Arc::new(Authority::found("c", now).expect("founds"));
     let signer = Arc::new(Signer::from_seed(&authority.token_seed()));
     let nodes = Nodes::new(member.clone(), "m1", None).signing(signer, authority);
@@ -197,7 +197,7 @@ async fn a_deleted_node_is_not_registered_again() {
 
 #[tokio::test]
 async fn a_node_leads_nobody_to_loopback() {
-    let member = Member::alone();
+    let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     let mine = put(&member, "pods", pod("mine", "n1")).await;
     let uid = member.view().get_key(&mine).expect("there").uid.to_string();
@@ -212,7 +212,7 @@ async fn a_node_leads_nobody_to_loopback() {
 
 #[tokio::test]
 async fn a_node_that_comes_back_is_told_only_what_changed() {
-    let member = Member::alone();
+    let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     put(&member, "configmaps", settings("1")).await;
     put(&member, "pods", pod("old", "n1")).await;
@@ -234,7 +234,7 @@ async fn a_node_that_comes_back_is_told_only_what_changed() {
 
 #[tokio::test]
 async fn one_session_a_node_and_none_for_a_liar() {
-    let member = Member::alone();
+    let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     let mut first = Agent::connect(&nodes, "n1", 0).await;
     first.hear_all(&["welcome full=true", "through"]).await;
@@ -259,7 +259,7 @@ async fn one_session_a_node_and_none_for_a_liar() {
 
 #[tokio::test]
 async fn streams_reach_the_node() {
-    let member = Member::alone();
+    let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
     agent.hear_all(&["welcome full=true", "through"]).await;
@@ -298,7 +298,7 @@ async fn streams_reach_the_node() {
 
 #[tokio::test]
 async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
-    let (member, stop) = (Member::alone(), Stop::default());
+    let (member, stop) = (Member::standalone(), Stop::default());
     let nodes = Nodes::new(member.clone(), "m1", None);
     let watching = rt::spawn("nodes", nodes.clone().run(stop.clone()));
     let kubelet = serde_json::from_str(node_object("k1").get()).expect("JSON");

@@ -253,7 +253,7 @@ impl Harness {
             Err(why) if why.lost() => return self.spoiled(node, life, "damage found at a start", why.to_string()),
             Err(why) => return self.fail(node, life, why.to_string()),
         };
-        rt::sleep(disk.owed()).await;
+        rt::sleep(disk.simulated_latency()).await;
         if self.devices[&node].forgot() {
             let why = "its disk has forgotten what it promised, and it does not know";
             return self.spoiled(node, life, "promises forgotten unnoticed", why.into());
@@ -420,7 +420,7 @@ impl Harness {
             Some(Health::Damaged(why)) => {
                 self.spoiled(node, self.world.life(node), "damage found while running", why);
             }
-            Some(Health::Well) | None => {}
+            Some(Health::Healthy) | None => {}
             Some(_) => self.revive(node),
         }
     }
@@ -543,7 +543,7 @@ impl Harness {
     pub(crate) fn inquire(&self) {
         for node in self.members() {
             let health = self.member(node).map(|member| member.status().health);
-            if let Some(Health::Diverged { index, why } | Health::Disputed { index, why }) = health {
+            if let Some(Health::Diverged { index, reason: why } | Health::Disputed { index, reason: why }) = health {
                 self.lock().diverged.push(format!("member {} at index {index}: {why}", node.0));
             }
         }
@@ -559,7 +559,7 @@ impl Harness {
             let member = self.member(node);
             let view = member.as_ref().map(Member::view).unwrap_or_default();
             let illness = match member.map(|member| member.status().health) {
-                Some(Health::Well) => None,
+                Some(Health::Healthy) => None,
                 Some(other) => Some(format!("{other:?}")),
                 None => Some(self.lock().failed.get(&node).cloned().unwrap_or_else(|| "it does not run".into())),
             };
@@ -730,7 +730,7 @@ impl FaultTarget for Harness {
     }
 
     fn revive(&self, node: Node) {
-        if self.member(node).is_some_and(|member| member.status().health != Health::Well) {
+        if self.member(node).is_some_and(|member| member.status().health != Health::Healthy) {
             self.end(node, false);
         }
         self.start(node);

@@ -1,15 +1,17 @@
-//! The fold: entry in, outcomes and events out. It checks conditions and writes facts, nothing clever, so that an old log
-//! replays to the same bytes under every later binary. It never reads a clock, a random number or a disk.
-use crate::state::{Kept, State};
+//! Applies a log entry to the state (the fold), which yields outcomes and watch events. It only checks conditions and
+//! writes objects, so that every later version replays an old log to the same bytes. It reads no clock, random number
+//! or disk.
+use crate::state::{State, StoredOutcome};
 use api::command::{Change, Command, CommandId, Condition, Entry, Outcome, Refusal, Write};
 use api::injected_bugs::{Bug, injected};
 use api::object::{Object, Uid};
-use api::revision::{Millis, Revision};
+use api::record::{self, RecordError};
+use api::revision::Millis;
 use api::watch_event::{EventType, WatchEvent};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What one entry did.
+/// The results of one entry.
 #[derive(Debug, Default)]
 pub struct Applied {
     /// One for each command, in order.
@@ -18,9 +20,34 @@ pub struct Applied {
     pub events: Vec<Arc<WatchEvent>>,
 }
 
-/// Folds the entry at log index `index` into `state`.
+/// Applies the log entry at `index`. The state machine, restarts, replays and reads of the past all call this function.
+///
+/// `record` is the entry's payload, or `None` for Raft's blank and membership entries, which change no object. Returns
+/// the entry's commands and their results.
+///
+/// # Errors
+/// If the record cannot be decoded, or does not follow the applied entries. The state is then unchanged.
+pub fn apply_entry(
+    state: &mut State,
+    index: u64,
+    record: Option<&[u8]>,
+) -> Result<(Vec<Command>, Applied), RecordError> {
+    let Some(record) = record else {
+        state.view.index = state.view.index.max(index);
+        return Ok((Vec::new(), Applied::default()));
+    };
+    if index <= state.view.index {
+        // Index 0 is always Raft's own entry, so Rutter did not write a log that has commands there.
+        return Err(RecordError::Damaged("it does not follow the applied entries".into()));
+    }
+    let entry = record::decode(record)?;
+    let applied = apply(state, index, &entry);
+    Ok((entry.commands, applied))
+}
+
+/// Applies the commands of the decoded entry at log index `index`.
 pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
-    assert!(index > state.view.index, "the fold goes forward: {index} after {}", state.view.index);
+    assert!(index > state.view.index, "entries are applied in order, but got {index} after {}", state.view.index);
     state.view.index = index;
     state.view.time = state.view.time.max(entry.time);
     let mut applied = Applied::default();
@@ -31,17 +58,12 @@ pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
     applied
 }
 
-/// Notes a Raft entry that changes no object (blank, membership).
-pub fn skip(state: &mut State, index: u64) {
-    state.view.index = state.view.index.max(index);
-}
-
-/// What came of the command `id`, if that is remembered; without the objects.
+/// Returns the stored outcome of command `id`, without its objects.
 #[must_use]
 pub fn outcome(state: &State, id: CommandId) -> Option<Outcome> {
     Some(match state.outcomes.by_id.get(&id)? {
-        Kept::Done { first, last } => Outcome::Done { first: *first, last: *last, objects: Vec::new() },
-        Kept::Refused { write, refusal } => Outcome::Refused { write: *write, refusal: refusal.clone() },
+        StoredOutcome::Done { first, last } => Outcome::Done { first: *first, last: *last, objects: Vec::new() },
+        StoredOutcome::Refused { write, refusal } => Outcome::Refused { write: *write, refusal: refusal.clone() },
     })
 }
 
@@ -60,14 +82,14 @@ fn command_once(
         Ok(befores) => perform(state, (index, number), command, befores, events),
     };
     let kept = match &outcome {
-        Outcome::Done { first, last, .. } => Kept::Done { first: *first, last: *last },
-        Outcome::Refused { write, refusal } => Kept::Refused { write: *write, refusal: refusal.clone() },
+        Outcome::Done { first, last, .. } => StoredOutcome::Done { first: *first, last: *last },
+        Outcome::Refused { write, refusal } => StoredOutcome::Refused { write: *write, refusal: refusal.clone() },
     };
     state.outcomes.keep(command.id, kept, state.view.time);
     outcome
 }
 
-/// What stands now where the command writes, or the first write that may not be.
+/// Checks all conditions. Returns the current object of each write, or the first write whose condition fails.
 fn check(state: &State, command: &Command) -> Result<Vec<Option<Arc<Object>>>, (u32, Refusal)> {
     let mut seen = BTreeSet::new();
     let mut befores = Vec::with_capacity(command.writes.len());
@@ -94,7 +116,7 @@ fn check(state: &State, command: &Command) -> Result<Vec<Option<Arc<Object>>>, (
     Ok(befores)
 }
 
-/// Does what `check` has allowed. `befores` stays true meanwhile, for no two writes of a command have one key.
+/// Carries out the writes that `check` allowed. `befores` stays valid, because each write of a command has another key.
 fn perform(
     state: &mut State,
     (index, number): (u64, usize),
@@ -114,15 +136,15 @@ fn perform(
         let revision = state.view.revision.next();
         let (act, object) = match &write.change {
             Change::Put(body) => {
-                let born = || (uid(state.view.time, index, number, position), state.view.time);
-                let (uid, created) = before.as_ref().map_or_else(born, |before| (before.uid, before.created));
+                let new_identity = || (uid(state.view.time, index, number, position), state.view.time);
+                let (uid, created) = before.as_ref().map_or_else(new_identity, |before| (before.uid, before.created));
                 let key = before.as_ref().map_or_else(|| state.shared(&write.key), |before| before.key.clone());
                 let object = Arc::new(body.join(key, uid, created, revision));
                 state.insert(object.clone(), before.as_ref());
                 (if before.is_some() { EventType::Modified } else { EventType::Added }, object)
             }
             Change::Delete => {
-                // `check` saw to it that a deletion has an object, unless it asked for Absent, which is then a no-op.
+                // After `check`, only a deletion with the condition `Absent` has no object. It does nothing.
                 let Some(before) = &before else { continue };
                 state.remove(before);
                 (EventType::Deleted, Arc::new(before.at(revision)))
@@ -135,7 +157,7 @@ fn perform(
     Outcome::Done { first, last: state.view.revision, objects }
 }
 
-/// A put of what is already there takes no revision, as in Kubernetes.
+/// A write that changes nothing gets no new revision, as in Kubernetes.
 fn unchanged(before: &Object, write: &Write) -> bool {
     let Change::Put(body) = &write.change else { return false };
     let (start, end) = (before.hole.0 as usize, before.hole.1 as usize);
@@ -145,7 +167,8 @@ fn unchanged(before: &Object, write: &Write) -> bool {
         && body.text[start..] == before.bytes[end..]
 }
 
-/// An identity from the log position: the same on every member and in every replay (RFC 9562, version 8).
+/// Derives a UUID (RFC 9562, version 8) from the log position, so that it is the same on every member and in every
+/// replay.
 fn uid(time: Millis, index: u64, number: usize, position: usize) -> Uid {
     let index = if injected(Bug::UidsByTime) { 0 } else { index };
     let mut hasher = blake3::Hasher::new();
@@ -156,10 +179,4 @@ fn uid(time: Millis, index: u64, number: usize, position: usize) -> Uid {
     half.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
     let number = u128::from_be_bytes(half);
     Uid(number & !(0xf << 76) & !(0x3 << 62) | (0x8 << 76) | (0x2 << 62))
-}
-
-/// The revision a reader of `state` may name.
-#[must_use]
-pub fn revision(state: &State) -> Revision {
-    state.view.revision
 }

@@ -1,5 +1,5 @@
-//! States kept beside the log, from which the past is replayed once what came before them was taken away. A file each, written
-//! whole or not at all: a snapshot, then a note of the caller's. It decides neither when one is made nor when one goes.
+//! Base snapshots: states beside the log, from which a replay starts after older segments were deleted. Each is one
+//! atomically written file with a snapshot and the caller's metadata. The caller decides when to write and delete them.
 use crate::disk::stream::Stream;
 use crate::disk::{Disk, DiskError};
 use crate::limits::{BASE_NOTE_BYTES_MAX, READ_BYTES};
@@ -13,14 +13,14 @@ use std::sync::Arc;
 
 const UNFINISHED: &str = "base.new";
 
-/// Where a base stands.
+/// The log index and revision of a base snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct BasePosition {
     pub(crate) index: u64,
     pub(crate) revision: Revision,
 }
 
-impl Place {
+impl BasePosition {
     fn name(self) -> String {
         format!("base-{:020}-{:020}.snap", self.index, self.revision.0)
     }
@@ -31,41 +31,41 @@ impl Place {
     }
 }
 
-/// A state to replay from: it stands at the entry whose chain is given.
+/// A state from which a replay can start, with the log's hash at its last entry.
 #[derive(Clone, Default)]
 pub struct BaseSnapshot {
     pub state: State,
     pub chain: ChainHash,
-    /// What the caller must know beside it.
+    /// The caller's metadata.
     pub note: Vec<u8>,
 }
 
-/// All there are, oldest first.
-pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<Place>, DiskError> {
-    let mut places: Vec<Place> = disk.list()?.iter().filter_map(|name| Place::of(name)).collect();
-    places.sort_unstable();
-    Ok(places)
+/// Lists all base snapshots, oldest first.
+pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<BasePosition>, DiskError> {
+    let mut positions: Vec<BasePosition> = disk.list()?.iter().filter_map(|name| BasePosition::of(name)).collect();
+    positions.sort_unstable();
+    Ok(positions)
 }
 
-/// Writes one; it is durable when this returns.
-pub(crate) fn save(disk: &Arc<dyn Disk>, base: &BaseSnapshot) -> Result<Place, HistoryError> {
+/// Writes a base snapshot durably.
+pub(crate) fn save(disk: &Arc<dyn Disk>, base: &BaseSnapshot) -> Result<BasePosition, HistoryError> {
     match disk.remove(UNFINISHED) {
         Ok(()) | Err(DiskError::Missing(_)) => {}
-        Err(why) => return Err(why.into()),
+        Err(error) => return Err(error.into()),
     }
     disk.create(UNFINISHED)?;
     let out = Stream::new(disk.clone(), UNFINISHED);
-    write_all(base, io::BufWriter::with_capacity(READ_BYTES, out)).map_err(|why| {
-        match why.downcast::<DiskError>() {
-            Ok(why) => HistoryError::from(why),
-            Err(why) => HistoryError::Snapshot(why.into()),
+    write_all(base, io::BufWriter::with_capacity(READ_BYTES, out)).map_err(|error| {
+        match error.downcast::<DiskError>() {
+            Ok(error) => HistoryError::from(error),
+            Err(error) => HistoryError::Snapshot(error.into()),
         }
     })?;
     disk.sync(UNFINISHED)?;
     let view = base.state.view();
-    let place = Place { index: view.index(), revision: view.revision() };
-    disk.rename(UNFINISHED, &place.name())?;
-    Ok(place)
+    let position = BasePosition { index: view.index(), revision: view.revision() };
+    disk.rename(UNFINISHED, &position.name())?;
+    Ok(position)
 }
 
 fn write_all(base: &BaseSnapshot, mut out: impl Write) -> io::Result<()> {
@@ -76,9 +76,9 @@ fn write_all(base: &BaseSnapshot, mut out: impl Write) -> io::Result<()> {
     out.flush()
 }
 
-pub(crate) fn read(disk: &Arc<dyn Disk>, place: Place) -> Result<BaseSnapshot, HistoryError> {
-    let mut stream = io::BufReader::with_capacity(READ_BYTES, Stream::new(disk.clone(), place.name()));
-    let bad = |why| HistoryError::Base { name: place.name(), why };
+pub(crate) fn read(disk: &Arc<dyn Disk>, position: BasePosition) -> Result<BaseSnapshot, HistoryError> {
+    let mut stream = io::BufReader::with_capacity(READ_BYTES, Stream::new(disk.clone(), position.name()));
+    let bad = |error| HistoryError::Base { name: position.name(), error };
     let (state, chain) = snapshot::read(&mut stream).map_err(bad)?;
     let note = read_note(&mut stream).map_err(bad)?;
     Ok(BaseSnapshot { state, chain, note })
@@ -90,21 +90,21 @@ fn read_note(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
     let (length, sum) = head.split_at(4);
     let length = u32::from_le_bytes(length.try_into().expect("four bytes were taken"));
     if length > BASE_NOTE_BYTES_MAX {
-        return Err(SnapshotError::Damaged("the note has an impossible length"));
+        return Err(SnapshotError::Damaged("the metadata has an invalid length"));
     }
     let mut note = Vec::new();
     input.take(u64::from(length)).read_to_end(&mut note)?;
     if note.len() != length as usize || crc32c::crc32c(&note).to_le_bytes() != sum {
-        return Err(SnapshotError::Damaged("the note is not what was written"));
+        return Err(SnapshotError::Damaged("the metadata's checksum does not match"));
     }
     Ok(note)
 }
 
-pub(crate) fn remove(disk: &dyn Disk, place: Place) -> Result<(), DiskError> {
-    disk.remove(&place.name())
+pub(crate) fn remove(disk: &dyn Disk, position: BasePosition) -> Result<(), DiskError> {
+    disk.remove(&position.name())
 }
 
-/// Bytes of one on the disk.
-pub(crate) fn bytes(disk: &dyn Disk, place: Place) -> Result<u64, DiskError> {
-    disk.len(&place.name())
+/// Returns the size of a base snapshot's file in bytes.
+pub(crate) fn bytes(disk: &dyn Disk, position: BasePosition) -> Result<u64, DiskError> {
+    disk.len(&position.name())
 }

@@ -3,7 +3,7 @@
 //!
 //! Keys: `m` the summary; `o` resource NUL namespace NUL name: an object; `k` number: an outcome. Numbers in keys are big endian, in
 //! values little endian.
-use crate::encoding::{self, Malformed, Parts};
+use crate::encoding::{self, Decoder, Malformed};
 use crate::limits::{CHECKPOINT_BATCH_BYTES, CHECKPOINT_CACHE_BYTES, CHECKPOINT_OPEN_BYTES};
 use crate::log::frame::ChainHash;
 use crate::state::State;
@@ -19,12 +19,12 @@ use std::sync::Arc;
 const VERSION: u32 = 3;
 const SUMMARY: &[u8] = b"m";
 
-/// Why a checkpoint cannot be used. It can always be deleted: the log is the truth.
+/// The reason why a checkpoint cannot be used. Deleting it is always safe, because the log can rebuild it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckpointError {
     Database(String),
     Damaged(&'static str),
-    /// Its objects are not those whose hash was written.
+    /// The hash of its objects differs from the saved hash.
     Hash {
         wanted: StateHash,
         found: StateHash,
@@ -34,8 +34,8 @@ pub enum CheckpointError {
 impl std::fmt::Display for CheckpointError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Database(why) => {
-                write!(f, "the checkpoint's database failed: {why}; delete it, it will be rebuilt from the log")
+            Self::Database(error) => {
+                write!(f, "the checkpoint's database failed: {error}; delete it, it will be rebuilt from the log")
             }
             Self::Damaged(what) => {
                 write!(f, "the checkpoint is damaged ({what}): delete it, it will be rebuilt from the log")
@@ -51,14 +51,14 @@ impl std::fmt::Display for CheckpointError {
 impl std::error::Error for CheckpointError {}
 
 impl From<rocksdb::Error> for CheckpointError {
-    fn from(why: rocksdb::Error) -> Self {
-        Self::Database(why.into_string())
+    fn from(error: rocksdb::Error) -> Self {
+        Self::Database(error.into_string())
     }
 }
 
 impl From<Malformed> for CheckpointError {
     fn from(_: Malformed) -> Self {
-        Self::Damaged("a value makes no sense")
+        Self::Damaged("a value cannot be decoded")
     }
 }
 
@@ -70,10 +70,10 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Opens the checkpoint in `path`, or begins one.
+    /// Opens the checkpoint in `path`, or creates an empty one.
     ///
     /// # Errors
-    /// If the directory holds no database that can be read.
+    /// If the directory has no readable database.
     pub fn open(path: &Path) -> Result<Self, CheckpointError> {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&Cache::new_lru_cache(CHECKPOINT_CACHE_BYTES));
@@ -83,8 +83,8 @@ impl Checkpoint {
         options.set_block_based_table_factory(&table);
         options.set_write_buffer_size(CHECKPOINT_CACHE_BYTES);
         options.set_max_background_jobs(2);
-        // Debian's build of RocksDB aborts the process if it cannot write its own log file. With this level it writes there only while it
-        // opens the database, and `open_or_begin` checks that there is room for that.
+        // Debian's build of RocksDB aborts the process if it cannot write its own log file. At this level it writes
+        // there only while it opens the database, and `open_or_recreate` checks that there is space for that.
         options.set_log_level(LogLevel::Header);
         options.set_keep_log_file_num(2);
         options.set_max_open_files(256);
@@ -92,31 +92,32 @@ impl Checkpoint {
         Ok(Self { database, saved: State::default() })
     }
 
-    /// Opens the checkpoint in `path`; one that cannot be opened is deleted and begun anew.
+    /// Opens the checkpoint in `path`. If that fails, deletes it and creates an empty one.
     ///
     /// # Errors
     /// If the directory cannot be written.
-    pub fn open_or_begin(path: &Path) -> Result<Self, CheckpointError> {
-        crate::disk::real::has_room(path, CHECKPOINT_OPEN_BYTES)
-            .map_err(|why| CheckpointError::Database(why.to_string()))?;
-        let opened = Self::open(path).or_else(|why| {
-            tracing::warn!(%why, path = %path.display(), "the checkpoint is rebuilt from the log");
+    pub fn open_or_recreate(path: &Path) -> Result<Self, CheckpointError> {
+        crate::disk::real::check_free_space(path, CHECKPOINT_OPEN_BYTES)
+            .map_err(|error| CheckpointError::Database(error.to_string()))?;
+        let opened = Self::open(path).or_else(|error| {
+            tracing::warn!(%error, path = %path.display(), "opening the checkpoint failed; deleting it and rebuilding it from the log");
             DB::destroy(&Options::default(), path)?;
             Self::open(path)
         });
-        if let Err(why) = crate::disk::real::restrict(path) {
-            tracing::warn!(%why, path = %path.display(), "the checkpoint can be read by others");
+        if let Err(error) = crate::disk::real::restrict(path) {
+            tracing::warn!(%error, path = %path.display(), "restricting the checkpoint's permissions failed; other users may be able to read its Secrets");
         }
         opened
     }
 
-    /// The state saved last, the chain of the log entry it stands at, and the note; `None` if none was saved whole.
+    /// Returns the last saved state, the log's hash at its last entry, and the caller's metadata. Returns `None` if no
+    /// save was completed.
     ///
     /// # Errors
-    /// If what was saved is damaged; call `clear`, and fold the log from its start.
+    /// If the checkpoint is damaged. Call `clear`, and replay the log.
     pub fn load(&mut self) -> Result<Option<(State, ChainHash, Vec<u8>)>, CheckpointError> {
         let Some(summary) = self.database.get_pinned(SUMMARY)? else { return Ok(None) };
-        let mut parts = Parts(&summary);
+        let mut parts = Decoder(&summary);
         if parts.u32()? != VERSION {
             return Err(CheckpointError::Damaged("it has another version"));
         }
@@ -126,7 +127,7 @@ impl Checkpoint {
         let (index, revision, time) = (parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
         let wanted = StateHash(parts.u128()?);
         let chain = ChainHash(parts.u128()?.to_le_bytes());
-        let gone = parts.u64()?;
+        let dropped = parts.u64()?;
         let note = parts.part()?.to_vec();
         let mut state = State::default();
         for item in self.database.iterator(IteratorMode::From(b"o", Direction::Forward)) {
@@ -134,7 +135,7 @@ impl Checkpoint {
             if !key.starts_with(b"o") {
                 break;
             }
-            let mut parts = Parts(&value);
+            let mut parts = Decoder(&value);
             let object = encoding::object(&mut parts)?;
             parts.end()?;
             let key = state.shared(&object.key);
@@ -145,11 +146,11 @@ impl Checkpoint {
             if !key.starts_with(b"k") {
                 break;
             }
-            let mut parts = Parts(&value);
+            let mut parts = Decoder(&value);
             let (id, time) = (CommandId(parts.u128()?), Millis(parts.u64()?));
-            state.outcomes.restore(id, encoding::kept(&mut parts)?, time);
+            state.outcomes.restore(id, encoding::outcome(&mut parts)?, time);
         }
-        state.outcomes.gone = gone;
+        state.outcomes.dropped = dropped;
         state.view.restored(index, revision, time);
         let found = state.view.hash;
         if found != wanted {
@@ -159,11 +160,11 @@ impl Checkpoint {
         Ok(Some((state, chain, note)))
     }
 
-    /// Saves `state`, whose last entry has `chain`, with a note of the caller's: what changed since the last time, atomically. Called in
-    /// the background.
+    /// Saves `state` atomically, with the log's hash at its last entry and the caller's metadata. It writes only the
+    /// changes since the last save. The call blocks.
     ///
     /// # Errors
-    /// If the database fails; what was saved before is then still there, or nothing.
+    /// If the database fails. It then holds the previous checkpoint or none.
     pub fn save(&mut self, state: &State, chain: ChainHash, note: &[u8]) -> Result<(), CheckpointError> {
         let mut writer = Writer { database: &self.database, batch: WriteBatch::default(), split: false };
         for (before, after) in self.saved.view.diff(&state.view) {
@@ -176,22 +177,22 @@ impl Checkpoint {
                 (Some(before), None) => writer.batch.delete(object_key(&before.key)),
                 (None, None) => {}
             }
-            writer.relieve()?;
+            writer.write_if_full()?;
         }
         let (old, new) = (&self.saved.outcomes, &state.outcomes);
-        let (old_end, new_end) = (old.gone + old.order.len() as u64, new.gone + new.order.len() as u64);
-        for number in old.gone..new.gone.min(old_end) {
+        let (old_end, new_end) = (old.dropped + old.order.len() as u64, new.dropped + new.order.len() as u64);
+        for number in old.dropped..new.dropped.min(old_end) {
             writer.batch.delete(outcome_key(number));
         }
-        for number in old_end.max(new.gone)..new_end {
-            let entry = usize::try_from(number - new.gone).ok().and_then(|at| new.order.get(at));
+        for number in old_end.max(new.dropped)..new_end {
+            let entry = usize::try_from(number - new.dropped).ok().and_then(|at| new.order.get(at));
             let Some((id, time)) = entry else { continue };
             let Some(kept) = new.by_id.get(id) else { continue };
             let mut value = id.0.to_le_bytes().to_vec();
             value.extend_from_slice(&time.0.to_le_bytes());
-            encoding::put_kept(&mut value, kept);
+            encoding::put_outcome(&mut value, kept);
             writer.batch.put(outcome_key(number), value);
-            writer.relieve()?;
+            writer.write_if_full()?;
         }
         writer.batch.put(SUMMARY, summary(state, chain, note));
         writer.write()?;
@@ -200,7 +201,7 @@ impl Checkpoint {
         Ok(())
     }
 
-    /// Takes everything out: what is saved next is saved whole.
+    /// Deletes all contents, so that the next save writes the whole state.
     ///
     /// # Errors
     /// If the database fails.
@@ -215,7 +216,7 @@ impl Checkpoint {
     }
 }
 
-/// One save: a batch, or several if much has changed, and then none of it counts before the last.
+/// Writes one checkpoint in one or more batches. The checkpoint is valid only after the last batch.
 struct Writer<'a> {
     database: &'a DB,
     batch: WriteBatch,
@@ -223,7 +224,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn relieve(&mut self) -> Result<(), CheckpointError> {
+    fn write_if_full(&mut self) -> Result<(), CheckpointError> {
         if self.batch.size_in_bytes() < CHECKPOINT_BATCH_BYTES {
             return Ok(());
         }
@@ -258,7 +259,7 @@ fn summary(state: &State, chain: ChainHash, note: &[u8]) -> Vec<u8> {
     }
     value.extend_from_slice(&view.hash.0.to_le_bytes());
     value.extend_from_slice(&chain.0);
-    value.extend_from_slice(&state.outcomes.gone.to_le_bytes());
+    value.extend_from_slice(&state.outcomes.dropped.to_le_bytes());
     encoding::put(&mut value, note);
     value
 }

@@ -1,5 +1,5 @@
-//! The port to files: named files in one directory that only this process uses. It says what a disk promises and how it fails;
-//! it holds no files itself. `real` is the machine's, `memory` forgets, the simulation's twin tears, loses and fills; `exam` holds both to the same word.
+//! `Disk` is the interface to the files of one directory that only this process uses. `real` implements it with the
+//! file system, `memory` in memory, and the simulator with injected faults. All of them pass `contract_tests`.
 use std::time::Duration;
 
 pub mod contract_tests;
@@ -8,11 +8,11 @@ pub mod memory;
 pub mod real;
 pub mod stream;
 
-/// Named files in one directory. Names are of `[a-z0-9._-]`, without a slash.
+/// Named files in one directory. Names consist of `[a-z0-9._-]`.
 ///
-/// Calls are synchronous and may take long: the owner calls them where waiting is allowed. Reads may come from any thread
-/// while one writer appends. After an error of `append`, `sync` or `truncate` nothing is known of what was written since the
-/// last successful `sync` of that file; the caller must not write on, but open again and look (fsync cannot be tried twice).
+/// Calls block and may take long. Any thread may read while one writer appends. After an error of `append`, `sync` or
+/// `truncate`, the file's contents since its last successful `sync` are unknown. The caller must then stop writing and
+/// open the file again, because a failed fsync cannot be retried.
 pub trait Disk: Send + Sync {
     /// The names of all files, sorted.
     ///
@@ -32,22 +32,22 @@ pub trait Disk: Send + Sync {
     /// `Missing` if there is none.
     fn len(&self, name: &str) -> Result<u64, DiskError>;
 
-    /// Writes `bytes` at the end. Durable after `sync`; on power loss before that, any part of them may be there, in any order.
+    /// Appends `bytes`. They are durable after `sync`; a power loss before that may leave any part of them.
     ///
     /// # Errors
-    /// `Full` or `ReadOnly` if there is no room; then a part may have been written.
+    /// `Full` or `ReadOnly`. A part of the bytes may have been written.
     fn append(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError>;
 
-    /// At most `length` bytes from `offset`: fewer only where the file ends, none past its end.
+    /// Reads `length` bytes from `offset`, or fewer if the file ends before.
     ///
     /// # Errors
-    /// `Damaged` if the device gave the bytes up.
+    /// `Damaged` if the device cannot read the bytes.
     fn read_at(&self, name: &str, offset: u64, length: usize) -> Result<Vec<u8>, DiskError>;
 
-    /// Makes everything appended to the file durable.
+    /// Makes all appended bytes of the file durable.
     ///
     /// # Errors
-    /// Any: what was appended since the last `sync` is then lost or not, nobody knows.
+    /// After any error, the bytes since the last `sync` may be lost.
     fn sync(&self, name: &str) -> Result<(), DiskError>;
 
     /// Cuts the file to `length` bytes, which it must have. Durable when this returns.
@@ -56,35 +56,35 @@ pub trait Disk: Send + Sync {
     /// `Missing` if there is none.
     fn truncate(&self, name: &str, length: u64) -> Result<(), DiskError>;
 
-    /// Gives a file another name, replacing what had that name. Atomic, and durable when this returns.
+    /// Renames a file atomically and durably. It replaces an existing file named `to`.
     ///
     /// # Errors
-    /// `Missing` if there is none.
+    /// `Missing` if `from` does not exist.
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError>;
 
-    /// Takes the file away. Durable when this returns.
+    /// Deletes the file durably.
     ///
     /// # Errors
-    /// `Missing` if there is none.
+    /// `Missing` if it does not exist.
     fn remove(&self, name: &str) -> Result<(), DiskError>;
 
-    /// Time that the calls since the last `owed` should have taken but did not, since a simulated disk cannot wait inside a
-    /// call: the owner lets it pass (`rt::sleep`) before it acts on their results. A real disk takes its time itself.
-    fn owed(&self) -> Duration {
+    /// Returns the simulated duration of all calls since this was last called. A simulated disk cannot wait inside a
+    /// call, so the caller sleeps this long before it uses their results. A real disk returns zero.
+    fn simulated_latency(&self) -> Duration {
         Duration::ZERO
     }
 }
 
-/// What the world did to a file.
+/// A failed file operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskError {
     Full,
     ReadOnly,
     Missing(String),
     Exists(String),
-    /// Another process (named, if known) has the directory.
+    /// Another process has locked the directory.
     Locked(String),
-    /// The device could not give back what was written.
+    /// The device cannot read written data.
     Damaged(String),
     Io(String),
 }
@@ -98,10 +98,10 @@ impl std::fmt::Display for DiskError {
             }
             Self::Missing(name) => write!(f, "file {name} is missing"),
             Self::Exists(name) => {
-                write!(f, "file {name} is there already: the directory was changed by something else")
+                write!(f, "file {name} already exists: another program changed the directory")
             }
             Self::Locked(who) => write!(f, "another process uses this directory ({who}): stop it first"),
-            Self::Damaged(what) => write!(f, "the disk could not give back what was written ({what})"),
+            Self::Damaged(what) => write!(f, "the disk cannot read written data ({what})"),
             Self::Io(what) => write!(f, "the disk failed: {what}"),
         }
     }

@@ -1,6 +1,6 @@
-//! Objects and outcomes as bytes at rest: what snapshots and checkpoints hold. Little endian, each part led by its length.
-//! Reading checks every length; a change here asks for a new version of both formats.
-use crate::state::Kept;
+//! Encodes objects and outcomes for snapshots and checkpoints. Numbers are little endian, and a length precedes each
+//! part. The decoder checks every length. A change here requires a new version of both formats.
+use crate::state::StoredOutcome;
 use api::command::Refusal;
 use api::object::key::Key;
 use api::object::{Object, Uid};
@@ -8,14 +8,14 @@ use api::record;
 use api::revision::{Millis, Revision};
 use bytes::Bytes;
 
-/// Bytes are not what was written.
+/// The bytes cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
-/// Reads parts off the front of bytes.
-pub(crate) struct Parts<'a>(pub(crate) &'a [u8]);
+/// Decodes parts from the front of a byte slice.
+pub(crate) struct Decoder<'a>(pub(crate) &'a [u8]);
 
-impl<'a> Parts<'a> {
+impl<'a> Decoder<'a> {
     pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], Malformed> {
         let (part, rest) = self.0.split_at_checked(length).ok_or(Malformed)?;
         self.0 = rest;
@@ -65,11 +65,11 @@ pub(crate) fn put_object(out: &mut Vec<u8>, object: &Object) {
     out.extend_from_slice(&object.hole.0.to_le_bytes());
     out.extend_from_slice(&object.hole.1.to_le_bytes());
     put(out, &object.bytes);
-    let facet = record::encode_facet(&object.facet).expect("a facet came out of a record, so it goes into one");
+    let facet = record::encode_facet(&object.facet).expect("a facet that was decoded from a record can be encoded");
     put(out, &facet);
 }
 
-pub(crate) fn object(parts: &mut Parts<'_>) -> Result<Object, Malformed> {
+pub(crate) fn object(parts: &mut Decoder<'_>) -> Result<Object, Malformed> {
     let key = Key::new(parts.text()?, parts.text()?, parts.text()?);
     let uid = Uid(parts.u128()?);
     let (created, revision) = (Millis(parts.u64()?), Revision(parts.u64()?));
@@ -82,32 +82,32 @@ pub(crate) fn object(parts: &mut Parts<'_>) -> Result<Object, Malformed> {
     Ok(Object { hash: api::object::hash(&key, &bytes), key, uid, created, revision, bytes, hole, facet })
 }
 
-pub(crate) fn put_kept(out: &mut Vec<u8>, kept: &Kept) {
-    let (tag, write, a, b, why) = match kept {
-        Kept::Done { first, last } => (0_u8, 0, first.0, last.0, ""),
-        Kept::Refused { write, refusal: Refusal::Exists } => (1, *write, 0, 0, ""),
-        Kept::Refused { write, refusal: Refusal::NotFound } => (2, *write, 0, 0, ""),
-        Kept::Refused { write, refusal: Refusal::Conflict { current } } => (3, *write, current.0, 0, ""),
-        Kept::Refused { write, refusal: Refusal::Malformed(why) } => (4, *write, 0, 0, &**why),
+pub(crate) fn put_outcome(out: &mut Vec<u8>, kept: &StoredOutcome) {
+    let (tag, write, a, b, error) = match kept {
+        StoredOutcome::Done { first, last } => (0_u8, 0, first.0, last.0, ""),
+        StoredOutcome::Refused { write, refusal: Refusal::Exists } => (1, *write, 0, 0, ""),
+        StoredOutcome::Refused { write, refusal: Refusal::NotFound } => (2, *write, 0, 0, ""),
+        StoredOutcome::Refused { write, refusal: Refusal::Conflict { current } } => (3, *write, current.0, 0, ""),
+        StoredOutcome::Refused { write, refusal: Refusal::Malformed(error) } => (4, *write, 0, 0, &**error),
     };
     out.push(tag);
     out.extend_from_slice(&write.to_le_bytes());
     out.extend_from_slice(&a.to_le_bytes());
     out.extend_from_slice(&b.to_le_bytes());
-    put(out, why.as_bytes());
+    put(out, error.as_bytes());
 }
 
-pub(crate) fn kept(parts: &mut Parts<'_>) -> Result<Kept, Malformed> {
+pub(crate) fn outcome(parts: &mut Decoder<'_>) -> Result<StoredOutcome, Malformed> {
     let tag = parts.take(1)?[0];
     let write = parts.u32()?;
-    let (a, b, why) = (parts.u64()?, parts.u64()?, parts.text()?);
-    let refused = |refusal| Ok(Kept::Refused { write, refusal });
+    let (a, b, error) = (parts.u64()?, parts.u64()?, parts.text()?);
+    let refused = |refusal| Ok(StoredOutcome::Refused { write, refusal });
     match tag {
-        0 => Ok(Kept::Done { first: Revision(a), last: Revision(b) }),
+        0 => Ok(StoredOutcome::Done { first: Revision(a), last: Revision(b) }),
         1 => refused(Refusal::Exists),
         2 => refused(Refusal::NotFound),
         3 => refused(Refusal::Conflict { current: Revision(a) }),
-        4 => refused(Refusal::Malformed(why.into())),
+        4 => refused(Refusal::Malformed(error.into())),
         _ => Err(Malformed),
     }
 }

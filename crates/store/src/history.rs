@@ -1,7 +1,7 @@
-//! The past: the view at any revision or moment in retention, and the events after any revision, by folding the log again from the
-//! nearest state that is kept. It keeps a bounded number of states, reads the log through its reader, and changes nothing in it.
-use crate::base_snapshot::{self, BaseSnapshot, Place};
-use crate::limits::{ROOT_EVERY, ROOTS_BYTES_MAX, ROOTS_MAX, VISITED_MAX};
+//! Reads the past: the view at any retained revision or time, and the events after it. It replays the log from the
+//! nearest cached state or base snapshot. The cache is bounded.
+use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
+use crate::limits::{CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, REBUILT_STATES_MAX};
 use crate::log::frame::Kind;
 use crate::log::reader::Reader;
 use crate::log::{Log, Retention};
@@ -18,20 +18,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone)]
 pub struct History {
     reader: Reader,
-    kept: Arc<Mutex<Kept>>,
+    cache: Arc<Mutex<StateCache>>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct StateCache {
     /// States of the recent past, oldest first, with the bytes that were replaced since the one before.
-    roots: VecDeque<(State, usize)>,
+    recent: VecDeque<(State, usize)>,
     replaced: usize,
-    /// The last entry folded: what the log holds after it may not be committed.
+    /// The index of the last applied entry. Later entries may be uncommitted.
     applied: u64,
-    /// States that were rebuilt for somebody, the last used first.
-    visited: VecDeque<State>,
+    /// States that were rebuilt for a read, most recently used first.
+    rebuilt: VecDeque<State>,
     /// States on disk, ascending.
-    bases: Vec<Place>,
+    bases: Vec<BasePosition>,
     timeline: Timeline,
 }
 
@@ -42,209 +42,211 @@ impl History {
     /// If the directory cannot be read.
     pub fn open(reader: Reader) -> Result<Self, HistoryError> {
         let bases = base_snapshot::list(&*reader.disk)?;
-        Ok(Self { reader, kept: Arc::new(Mutex::new(Kept { bases, ..Kept::default() })) })
+        Ok(Self { reader, cache: Arc::new(Mutex::new(StateCache { bases, ..StateCache::default() })) })
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> MutexGuard<'_, StateCache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Called by the one writer after each entry (or the few of one batch), with what they did. Cheap.
+    /// Records the state and the events after each applied entry. Only the single writer calls it, and it is cheap.
     pub fn note(&self, state: &State, events: &[Arc<WatchEvent>]) {
-        let mut kept = self.kept();
-        kept.applied = state.view.index;
-        kept.timeline.note(state);
-        kept.replaced +=
+        let mut cache = self.cache();
+        cache.applied = state.view.index;
+        cache.timeline.note(state);
+        cache.replaced +=
             events.iter().filter_map(|event| event.before.as_ref()).map(|before| before.bytes.len()).sum::<usize>();
-        let due = kept.roots.back().is_none_or(|(newest, _)| newest.view.index + ROOT_EVERY <= state.view.index);
+        let due =
+            cache.recent.back().is_none_or(|(newest, _)| newest.view.index + CACHED_STATE_INTERVAL <= state.view.index);
         if due {
-            let replaced = std::mem::take(&mut kept.replaced);
-            kept.roots.push_back((state.clone(), replaced));
+            let replaced = std::mem::take(&mut cache.replaced);
+            cache.recent.push_back((state.clone(), replaced));
         }
-        // What a root holds alive is what was replaced after it.
-        let mut alive: usize = kept.roots.iter().skip(1).map(|(_, replaced)| replaced).sum();
-        while kept.roots.len() > ROOTS_MAX || (alive > ROOTS_BYTES_MAX && kept.roots.len() > 1) {
-            kept.roots.pop_front();
-            alive -= kept.roots.front().map_or(0, |(_, replaced)| *replaced);
+        // A cached state keeps the objects in memory that were replaced after it.
+        let mut alive: usize = cache.recent.iter().skip(1).map(|(_, replaced)| replaced).sum();
+        while cache.recent.len() > CACHED_STATES_MAX || (alive > CACHED_STATES_BYTES_MAX && cache.recent.len() > 1) {
+            cache.recent.pop_front();
+            alive -= cache.recent.front().map_or(0, |(_, replaced)| *replaced);
         }
     }
 
-    /// The state has jumped (a snapshot was installed): what was kept is of another past.
+    /// Drops the cached states, after a snapshot replaced the state.
     pub fn forget(&self) {
-        let mut kept = self.kept();
-        kept.roots.clear();
-        kept.visited.clear();
-        kept.timeline = Timeline::default();
+        let mut cache = self.cache();
+        cache.recent.clear();
+        cache.rebuilt.clear();
+        cache.timeline = Timeline::default();
     }
 
-    /// The newest kept state that `fits`, from memory or disk, whose next entry the log still has.
+    /// Returns the newest state in memory or on disk that satisfies `fits`, and whose next entry is still in the log.
     fn nearest(&self, fits: &dyn Fn(&View) -> bool) -> Result<State, HistoryError> {
         let start = self.reader.start();
         let (bases, best) = {
-            let kept = self.kept();
-            let kept_states = kept.roots.iter().map(|(state, _)| state).chain(&kept.visited);
+            let cache = self.cache();
+            let kept_states = cache.recent.iter().map(|(state, _)| state).chain(&cache.rebuilt);
             let fitting = kept_states.filter(|state| fits(&state.view) && state.view.index + 1 >= start);
-            (kept.bases.clone(), fitting.max_by_key(|state| state.view.index).cloned())
+            (cache.bases.clone(), fitting.max_by_key(|state| state.view.index).cloned())
         };
         if let Some(best) = best {
             return Ok(best);
         }
-        for place in bases.into_iter().rev().filter(|place| place.index + 1 >= start) {
-            let BaseSnapshot { state, .. } = base_snapshot::read(&self.reader.disk, place)?;
+        for position in bases.into_iter().rev().filter(|position| position.index + 1 >= start) {
+            let BaseSnapshot { state, .. } = base_snapshot::read(&self.reader.disk, position)?;
             if fits(&state.view) {
                 return Ok(state);
             }
         }
-        if start == 0 { Ok(State::default()) } else { Err(HistoryError::Before { oldest: self.oldest() }) }
+        if start == 0 { Ok(State::default()) } else { Err(HistoryError::NotRetained { oldest: self.oldest() }) }
     }
 
-    /// The first revision whose view can still be had.
+    /// Returns the first revision whose view can still be read.
     #[must_use]
     pub fn oldest(&self) -> Revision {
         let start = self.reader.start();
         if start == 0 {
             return Revision(0);
         }
-        let kept = self.kept();
-        let base = kept.bases.iter().find(|place| place.index + 1 >= start).map(|place| place.revision);
-        let root = kept.roots.front().map(|(state, _)| state.view.revision);
+        let cache = self.cache();
+        let base = cache.bases.iter().find(|position| position.index + 1 >= start).map(|position| position.revision);
+        let root = cache.recent.front().map(|(state, _)| state.view.revision);
         base.or(root).unwrap_or_default()
     }
 
-    /// The newest revision at `time`, a moment of the last hour, or up to a minute before it. Where that is not known, a later one.
+    /// Returns the revision that was newest at `time` or up to a minute earlier. Only the last hour is known; for an
+    /// unknown time the result is a later revision.
     #[must_use]
     pub fn revision_at(&self, time: Millis) -> Revision {
-        self.kept().timeline.revision_at(time)
+        self.cache().timeline.revision_at(time)
     }
 
-    /// Where a replay of everything that is kept begins: the empty state, or the oldest on disk that the log goes on from.
+    /// Returns the start of a full replay: the empty state, or the oldest base snapshot that the log continues.
     ///
     /// # Errors
-    /// `Rootless` if there is neither.
+    /// `NoBaseSnapshot` if the log lacks its beginning and has no such snapshot.
     pub fn beginning(&self) -> Result<BaseSnapshot, HistoryError> {
         let start = self.reader.start();
         if start == 0 {
             return Ok(BaseSnapshot::default());
         }
-        let place = self.kept().bases.iter().copied().find(|place| place.index + 1 >= start);
-        let place = place.ok_or(HistoryError::Rootless)?;
-        base_snapshot::read(&self.reader.disk, place)
+        let position = self.cache().bases.iter().copied().find(|position| position.index + 1 >= start);
+        let position = position.ok_or(HistoryError::NoBaseSnapshot)?;
+        base_snapshot::read(&self.reader.disk, position)
     }
 
-    /// The newest state on disk that stands no later than at `index` and that the log goes on from.
+    /// Returns the newest base snapshot at or before `index` that the log continues.
     ///
     /// # Errors
     /// If it cannot be read.
     pub fn base_before(&self, index: u64) -> Result<Option<BaseSnapshot>, HistoryError> {
         let start = self.reader.start();
-        let fits = |place: &&Place| place.index <= index && place.index + 1 >= start;
-        let place = self.kept().bases.iter().rev().find(fits).copied();
-        place.map(|place| base_snapshot::read(&self.reader.disk, place)).transpose()
+        let fits = |position: &&BasePosition| position.index <= index && position.index + 1 >= start;
+        let position = self.cache().bases.iter().rev().find(fits).copied();
+        position.map(|position| base_snapshot::read(&self.reader.disk, position)).transpose()
     }
 
-    /// The view after the entry that made `revision`; `None` if no entry has made it yet.
+    /// Returns the view after the entry that created `revision`, or `None` for a future revision.
     ///
     /// # Errors
-    /// `Before` if it is older than what is retained.
+    /// `NotRetained` if the revision is too old.
     pub fn view_at(&self, revision: Revision) -> Result<Option<View>, HistoryError> {
-        let mut walk = self.walk_from(&|view| view.revision <= revision)?;
-        while walk.state().view.revision < revision {
-            if walk.step()?.is_none() {
+        let mut replay = self.replay_from(&|view| view.revision <= revision)?;
+        while replay.state().view.revision < revision {
+            if replay.step()?.is_none() {
                 return Ok(None);
             }
         }
-        self.visited(walk.state());
-        Ok(Some(walk.state().view()))
+        self.rebuilt(replay.state());
+        Ok(Some(replay.state().view()))
     }
 
-    /// The view as it was at `time`: after the last entry whose stamp is not later. The caller sees to it that `time` is past, for
-    /// then no entry can still come that belongs before it.
+    /// Returns the view after the last entry whose timestamp is not after `time`. The time must be in the past, so that
+    /// no future entry can change the result.
     ///
     /// # Errors
-    /// `Before` if it is older than what is retained.
+    /// `NotRetained` if the time is too old.
     pub fn view_at_time(&self, time: Millis) -> Result<View, HistoryError> {
-        let mut walk = self.walk_from(&|view| view.time <= time)?;
-        // Entries of Raft's own change nothing and may have no stamp.
-        while walk.peek()?.is_some_and(|frame| frame.kind != Kind::Normal || frame.time <= time) {
-            walk.step()?;
+        let mut replay = self.replay_from(&|view| view.time <= time)?;
+        // Blank and membership entries change no object and may have no timestamp.
+        while replay.peek()?.is_some_and(|frame| frame.kind != Kind::Normal || frame.time <= time) {
+            replay.step()?;
         }
-        self.visited(walk.state());
-        Ok(walk.state().view())
+        self.rebuilt(replay.state());
+        Ok(replay.state().view())
     }
 
-    /// A walk over every event after `revision`, until the last entry applied so far.
+    /// Returns a replay of all events after `revision`, up to the last applied entry.
     ///
     /// # Errors
-    /// `Before` if it is older than what is retained.
-    pub fn walk_after(&self, revision: Revision) -> Result<LogReplay, HistoryError> {
-        let mut walk = self.walk_from(&|view| view.revision <= revision)?;
-        walk.seek(revision)?;
-        Ok(walk)
+    /// `NotRetained` if the revision is too old.
+    pub fn replay_after(&self, revision: Revision) -> Result<LogReplay, HistoryError> {
+        let mut replay = self.replay_from(&|view| view.revision <= revision)?;
+        replay.seek(revision)?;
+        Ok(replay)
     }
 
-    /// A walk that has not yet passed the entry that made `revision`, begun as near to it as states are kept.
+    /// Returns a replay that starts at the nearest kept state before the entry that created `revision`.
     ///
     /// # Errors
-    /// `Before` if it is older than what is retained.
-    pub fn walk_before(&self, revision: Revision) -> Result<LogReplay, HistoryError> {
-        self.walk_from(&|view| view.revision < revision.max(Revision(1)))
+    /// `NotRetained` if the revision is too old.
+    pub fn replay_before(&self, revision: Revision) -> Result<LogReplay, HistoryError> {
+        self.replay_from(&|view| view.revision < revision.max(Revision(1)))
     }
 
-    /// The last entry noted: how far a walk may be extended.
+    /// Returns the index of the last applied entry. A replay may be extended up to it.
     #[must_use]
     pub fn applied(&self) -> u64 {
-        self.kept().applied
+        self.cache().applied
     }
 
-    fn walk_from(&self, fits: &dyn Fn(&View) -> bool) -> Result<LogReplay, HistoryError> {
+    fn replay_from(&self, fits: &dyn Fn(&View) -> bool) -> Result<LogReplay, HistoryError> {
         let state = self.nearest(fits)?;
         Ok(LogReplay::new(self.reader.clone(), state, self.applied()))
     }
 
-    fn visited(&self, state: &State) {
-        let mut kept = self.kept();
-        kept.visited.retain(|other| other.view.index != state.view.index);
-        kept.visited.push_front(state.clone());
-        kept.visited.truncate(VISITED_MAX);
+    fn rebuilt(&self, state: &State) {
+        let mut cache = self.cache();
+        cache.rebuilt.retain(|other| other.view.index != state.view.index);
+        cache.rebuilt.push_front(state.clone());
+        cache.rebuilt.truncate(REBUILT_STATES_MAX);
     }
 
-    /// Writes a state to disk as a place to replay from, so that the log before it may go while what follows can still be read.
-    /// Called where waiting is allowed.
+    /// Writes a base snapshot, so that the log before it can be deleted. The call blocks.
     ///
     /// # Errors
-    /// If the disk fails; nothing is then kept.
+    /// If the disk fails. No snapshot is added then.
     pub fn save_base(&self, base: &BaseSnapshot) -> Result<(), HistoryError> {
-        let place = base_snapshot::save(&self.reader.disk, base)?;
-        let mut kept = self.kept();
-        kept.bases.retain(|other| *other != place);
-        kept.bases.push(place);
-        kept.bases.sort_unstable();
+        let position = base_snapshot::save(&self.reader.disk, base)?;
+        let mut cache = self.cache();
+        cache.bases.retain(|other| *other != position);
+        cache.bases.push(position);
+        cache.bases.sort_unstable();
         Ok(())
     }
 
-    /// Bytes of the newest state on disk; 0 if there is none.
-    ///
-    /// # Errors
-    /// If it cannot be looked at.
-    pub fn base_bytes(&self) -> Result<u64, HistoryError> {
-        let newest = self.kept().bases.last().copied();
-        Ok(newest.map_or(Ok(0), |place| base_snapshot::bytes(&*self.reader.disk, place))?)
-    }
-
-    /// Takes away the oldest of the log as `Log::retire` does, but never what the newest base needs, and then the bases that
-    /// nothing can be replayed from.
+    /// Returns the size of the newest base snapshot in bytes, or 0 if there is none.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn retire(&self, log: &Log, retention: &Retention) -> Result<usize, HistoryError> {
-        let newest = self.kept().bases.last().map_or(0, |place| place.index + 1);
-        let gone = log.retire(&Retention { needed_from: retention.needed_from.min(newest), ..*retention })?;
+    pub fn base_bytes(&self) -> Result<u64, HistoryError> {
+        let newest = self.cache().bases.last().copied();
+        Ok(newest.map_or(Ok(0), |position| base_snapshot::bytes(&*self.reader.disk, position))?)
+    }
+
+    /// Calls `Log::delete_old_segments`, but keeps all entries after the newest base snapshot. Then deletes the base
+    /// snapshots that the log no longer continues.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn delete_old_segments(&self, log: &Log, retention: &Retention) -> Result<usize, HistoryError> {
+        let newest = self.cache().bases.last().map_or(0, |position| position.index + 1);
+        let gone =
+            log.delete_old_segments(&Retention { needed_from: retention.needed_from.min(newest), ..*retention })?;
         let start = self.reader.start();
-        let mut useless = self.kept().bases.clone();
-        useless.retain(|place| place.index + 1 < start);
-        for place in useless {
-            base_snapshot::remove(&*self.reader.disk, place)?;
-            self.kept().bases.retain(|base| *base != place);
+        let mut useless = self.cache().bases.clone();
+        useless.retain(|position| position.index + 1 < start);
+        for position in useless {
+            base_snapshot::remove(&*self.reader.disk, position)?;
+            self.cache().bases.retain(|base| *base != position);
         }
         Ok(gone)
     }

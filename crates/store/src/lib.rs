@@ -1,5 +1,7 @@
-//! The past and the present: the fold, views, publishing, watch, the log and its history, replay. It thinks: its only
-//! touch of the world is the real disk and RocksDB behind the feature `disk`. It knows nothing of Raft, HTTP or who is asking.
+//! The log and the state that results from it: applying entries, views, watches, history and replay.
+//!
+//! This crate is pure, except for the real disk (feature `files`) and RocksDB (feature `disk`). It does not know Raft,
+//! HTTP or users.
 pub mod apply;
 pub mod base_snapshot;
 #[cfg(feature = "disk")]

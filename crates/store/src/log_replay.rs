@@ -1,55 +1,56 @@
-//! Going forward through the log from some state, folding each entry: the one way in which the past is read. It changes no log.
-use crate::apply::{apply, skip};
+//! Applies the entries of a log one by one, starting from a given state. All reads of the past use it.
+use crate::apply::{Applied, apply_entry};
 use crate::disk::DiskError;
 use crate::limits::READ_BYTES;
 use crate::log::error::LogError;
-use crate::log::frame::{ChainHash, Frame, Kind};
+use crate::log::frame::{ChainHash, Frame};
 use crate::log::reader::Reader;
 use crate::snapshot::SnapshotError;
 use crate::state::State;
-use api::record::{self, RecordError};
+use api::command::{Command, Outcome};
+use api::record::RecordError;
 use api::revision::Revision;
 use api::watch_event::WatchEvent;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Why the past cannot be read.
+/// The reason why the past cannot be read.
 #[derive(Debug)]
 pub enum HistoryError {
-    /// It is older than what is retained: the oldest view that can be had is the one at this revision.
-    Before {
+    /// The requested state is too old. `oldest` is the first retained revision.
+    NotRetained {
         oldest: Revision,
     },
-    /// The log does not have its beginning, and no state is kept beside it that it goes on from: something was lost.
-    Rootless,
-    /// A state kept beside the log cannot be read.
+    /// Data is lost: the log lacks its beginning, and no base snapshot replaces it.
+    NoBaseSnapshot,
+    /// A base snapshot cannot be read.
     Base {
         name: String,
-        why: SnapshotError,
+        error: SnapshotError,
     },
     Log(LogError),
-    /// The entry at `index` is whole, but no record that this binary reads.
+    /// The entry at `index` has a valid checksum, but this binary cannot decode it.
     Record {
         index: u64,
-        why: RecordError,
+        error: RecordError,
     },
     Snapshot(SnapshotError),
-    /// The entry's chain is not what the entries before it make: something was changed after it was written.
+    /// The entry's hash does not follow from the earlier entries, so the log was changed after it was written.
     Chain {
         index: u64,
     },
 }
 
 impl HistoryError {
-    /// Bytes are there and are not what was written. What is missing may have been taken away by retention meanwhile, and says nothing.
+    /// Whether existing bytes are corrupt. Missing data does not count, because retention may have deleted it.
     #[must_use]
     pub fn damaged(&self) -> bool {
         match self {
-            Self::Log(why) => why.damaged(),
-            Self::Base { why, .. } | Self::Snapshot(why) => matches!(why, SnapshotError::Damaged(_)),
-            Self::Record { why, .. } => !matches!(why, RecordError::Version(_)),
+            Self::Log(error) => error.damaged(),
+            Self::Base { error, .. } | Self::Snapshot(error) => matches!(error, SnapshotError::Damaged(_)),
+            Self::Record { error, .. } => !matches!(error, RecordError::Version(_)),
             Self::Chain { .. } => true,
-            Self::Rootless | Self::Before { .. } => false,
+            Self::NoBaseSnapshot | Self::NotRetained { .. } => false,
         }
     }
 }
@@ -57,16 +58,16 @@ impl HistoryError {
 impl std::fmt::Display for HistoryError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Before { oldest } => {
-                write!(f, "that is older than what is retained: the first revision that is kept is {oldest}")
+            Self::NotRetained { oldest } => {
+                write!(f, "the requested state is no longer retained: the first revision that is kept is {oldest}")
             }
-            Self::Rootless => f.write_str(
-                "the log does not have its beginning, and no state beside it takes the place of what is missing",
-            ),
-            Self::Base { name, why } => write!(f, "the state in {name}, from which the log goes on: {why}"),
-            Self::Log(why) => why.fmt(f),
-            Self::Record { index, why } => write!(f, "log entry {index}: {why}"),
-            Self::Snapshot(why) => why.fmt(f),
+            Self::NoBaseSnapshot => {
+                f.write_str("the log does not have its beginning, and no base snapshot replaces the missing entries")
+            }
+            Self::Base { name, error } => write!(f, "base snapshot {name}: {error}"),
+            Self::Log(error) => error.fmt(f),
+            Self::Record { index, error } => write!(f, "log entry {index}: {error}"),
+            Self::Snapshot(error) => error.fmt(f),
             Self::Chain { index } => {
                 write!(
                     f,
@@ -80,57 +81,42 @@ impl std::fmt::Display for HistoryError {
 impl std::error::Error for HistoryError {}
 
 impl From<LogError> for HistoryError {
-    fn from(why: LogError) -> Self {
-        Self::Log(why)
+    fn from(error: LogError) -> Self {
+        Self::Log(error)
     }
 }
 
 impl From<DiskError> for HistoryError {
-    fn from(why: DiskError) -> Self {
-        Self::Log(LogError::Disk(why))
+    fn from(error: DiskError) -> Self {
+        Self::Log(LogError::Disk(error))
     }
 }
 
-/// Folds one entry of the log as it was stored.
-///
-/// # Errors
-/// If a normal entry is no record.
-pub fn fold(state: &mut State, frame: &Frame) -> Result<Vec<Arc<WatchEvent>>, HistoryError> {
-    if frame.kind != Kind::Normal {
-        skip(state, frame.index);
-        return Ok(Vec::new());
-    }
-    if frame.index <= state.view.index {
-        // The first entry of a log is Raft's own; a log in which it is not was made by something else.
-        let why = RecordError::Damaged("it does not come after the entries folded so far".into());
-        return Err(HistoryError::Record { index: frame.index, why });
-    }
-    let entry = record::decode(&frame.payload).map_err(|why| HistoryError::Record { index: frame.index, why })?;
-    Ok(apply(state, frame.index, &entry).events)
-}
-
-/// A walk through the log: a state, and the entries that come next.
+/// A state, and a cursor at the next entry to apply to it.
 pub struct LogReplay {
     reader: Reader,
     state: State,
     next: u64,
-    /// The last entry to be folded: what is not committed is nobody's past.
+    /// The index of the last entry to apply. Later entries may be uncommitted.
     through: u64,
     ahead: VecDeque<(Frame, ChainHash)>,
-    /// Events of the entry folded last that are to be given yet.
+    /// Events of the last applied entry that were not yet returned.
     pending: Vec<Arc<WatchEvent>>,
 }
 
 /// One entry that was folded.
-pub struct Step {
+pub struct ReplayedEntry {
     pub frame: Frame,
     /// The log's hash up to and including it, as it was written.
     pub chain: ChainHash,
+    pub commands: Vec<Command>,
+    /// One outcome for each command.
+    pub outcomes: Vec<Outcome>,
     pub events: Vec<Arc<WatchEvent>>,
 }
 
 impl LogReplay {
-    /// A walk on from `state`, up to and including the entry at `through`.
+    /// Starts a replay after `state` that ends with the entry at `through`.
     #[must_use]
     pub fn new(reader: Reader, state: State, through: u64) -> Self {
         // Only a state before or after Raft's own first entry has index 0, and folding that entry again changes nothing.
@@ -144,7 +130,7 @@ impl LogReplay {
         &self.state
     }
 
-    /// Lets the walk go on to the entry at `through`, which is committed by now.
+    /// Extends the replay to the entry at `through`, which must be committed.
     pub fn extend(&mut self, through: u64) {
         self.through = self.through.max(through);
     }
@@ -160,22 +146,23 @@ impl LogReplay {
         Ok(self.ahead.front().map(|(frame, _)| frame))
     }
 
-    /// Folds the next entry; `None` at the end.
+    /// Applies the next entry. Returns `None` at the end.
     ///
     /// # Errors
-    /// If the log cannot be read, or the entry is no record.
-    pub fn step(&mut self) -> Result<Option<Step>, HistoryError> {
+    /// If the log cannot be read, or the entry cannot be decoded.
+    pub fn step(&mut self) -> Result<Option<ReplayedEntry>, HistoryError> {
         self.peek()?;
         let Some((frame, chain)) = self.ahead.pop_front() else { return Ok(None) };
-        let events = fold(&mut self.state, &frame)?;
+        let (commands, Applied { outcomes, events }) = apply_entry(&mut self.state, frame.index, frame.record())
+            .map_err(|error| HistoryError::Record { index: frame.index, error })?;
         self.next = frame.index + 1;
-        Ok(Some(Step { frame, chain, events }))
+        Ok(Some(ReplayedEntry { frame, chain, commands, outcomes, events }))
     }
 
-    /// Goes on until the state has an event after `revision`; what comes next from `events` is then the first after it.
+    /// Advances so that `events` next returns the first event after `revision`.
     ///
     /// # Errors
-    /// As `step`.
+    /// The same as `step`.
     pub fn seek(&mut self, revision: Revision) -> Result<(), HistoryError> {
         while self.pending.is_empty()
             && let Some(step) = self.step()?
@@ -186,10 +173,11 @@ impl LogReplay {
         Ok(())
     }
 
-    /// The next events, at least `least` of them unless the end comes first, and how far they go: whole entries.
+    /// Returns the events of the next entries, at least `least` unless the replay ends, and the revision that they
+    /// reach.
     ///
     /// # Errors
-    /// As `step`.
+    /// The same as `step`.
     pub fn events(&mut self, least: usize) -> Result<(Vec<Arc<WatchEvent>>, Revision), HistoryError> {
         let mut events = std::mem::take(&mut self.pending);
         while events.len() < least

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 mod latest;
 
-/// Where the newest view is found.
+/// Holds the newest view.
 #[derive(Debug)]
 pub struct Published {
     newest: Latest<Arc<View>>,

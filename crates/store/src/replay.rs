@@ -1,5 +1,5 @@
-//! Sailing the voyage again: a log folded from a directory to a view, its hash chain verified, and its entries as lines to be read.
-//! It trusts nothing but the log's bytes, and decides nothing.
+//! Replays a log from a directory: rebuilds the state, verifies the hash chain, and describes each entry with its
+//! changes.
 use crate::base_snapshot::BaseSnapshot;
 use crate::disk::Disk;
 use crate::history::History;
@@ -10,7 +10,6 @@ use crate::log_replay::{HistoryError, LogReplay};
 use crate::state::State;
 use api::command::{Command, CommandId, Outcome, Refusal};
 use api::object::key::Key;
-use api::record;
 use api::revision::{Millis, Revision};
 use api::watch_event::{EventType, WatchEvent};
 use bytes::Bytes;
@@ -18,7 +17,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a replay came to.
+/// The result of a replay.
 #[derive(Clone, Debug)]
 pub struct Replayed {
     pub state: State,
@@ -27,20 +26,21 @@ pub struct Replayed {
     pub entries: u64,
 }
 
-/// Opens the log on `disk` for reading only: an unfinished write at its end is passed over, not cut.
+/// Opens the log on `disk` read-only. A torn write at its end is ignored.
 ///
 /// # Errors
-/// If it is damaged.
+/// If the log is damaged.
 pub fn open(disk: Arc<dyn Disk>) -> Result<Log, HistoryError> {
     Ok(Log::open(disk, Options { read_only: true, ..Options::default() })?)
 }
 
-/// Folds the log from its start, or on from `from` (of `History::beginning`), until `done` or the end, and verifies the hash chain at each entry.
+/// Applies the log from its start or from the snapshot `from` (see `History::beginning`), until `done` returns true or
+/// the log ends. Verifies the hash chain at each entry.
 ///
-/// Entries that the log does not know to be committed are folded too; pass `done` to stop earlier.
+/// It also applies entries that may be uncommitted. Use `done` to stop before them.
 ///
 /// # Errors
-/// `Before` if the log no longer has its start and no `from` is given; `Chain` if an entry was changed after it was written.
+/// `NotRetained` if the log lacks its start and `from` is `None`. `Chain` if an entry was changed after it was written.
 pub fn replay(
     log: &Log,
     from: Option<BaseSnapshot>,
@@ -50,22 +50,22 @@ pub fn replay(
     let (state, mut chain) = match (from, reader.start()) {
         (Some(from), _) => (from.state, from.chain),
         (None, 0) => (State::default(), ChainHash::default()),
-        (None, _) => return Err(HistoryError::Before { oldest: History::open(reader.clone())?.oldest() }),
+        (None, _) => return Err(HistoryError::NotRetained { oldest: History::open(reader.clone())?.oldest() }),
     };
-    let mut walk = LogReplay::new(reader.clone(), state, u64::MAX);
+    let mut replay = LogReplay::new(reader.clone(), state, u64::MAX);
     let mut entries = 0;
-    while !done(walk.state()) {
-        let Some(step) = walk.step()? else { break };
+    while !done(replay.state()) {
+        let Some(step) = replay.step()? else { break };
         chain = chain.then(&step.frame);
         if chain != step.chain {
             return Err(HistoryError::Chain { index: step.frame.index });
         }
         entries += 1;
     }
-    Ok(Replayed { state: walk.state().clone(), chain, entries })
+    Ok(Replayed { state: replay.state().clone(), chain, entries })
 }
 
-/// One entry of the log, to be read by a person or a program.
+/// One log entry with its commands and their changes, for display.
 #[derive(Clone, Debug)]
 pub struct Line {
     pub index: u64,
@@ -81,7 +81,7 @@ pub struct Line {
     pub commands: Vec<CommandLine>,
 }
 
-/// One command and what came of it.
+/// One command and its outcome.
 #[derive(Clone, Debug)]
 pub struct CommandLine {
     pub id: CommandId,
@@ -112,36 +112,36 @@ pub struct ChangeLine {
     pub act: EventType,
     pub key: Key,
     pub revision: Revision,
-    /// JSON pointers (RFC 6901) of what differs, at most `DIFFERENCES_MAX`; empty for what was added or deleted.
+    /// JSON pointers (RFC 6901) of the changed fields, at most `DIFFERENCES_MAX`. Empty for an added or deleted object.
     pub changed: Vec<String>,
 }
 
-/// Goes through the log and gives each entry as a line.
+/// An iterator that describes each entry of a log.
 pub struct Lines {
-    walk: LogReplay,
+    replay: LogReplay,
 }
 
 impl Lines {
-    /// Lines of what `walk` passes.
+    /// Describes the entries that `replay` applies.
     #[must_use]
-    pub fn new(walk: LogReplay) -> Self {
-        Self { walk }
+    pub fn new(replay: LogReplay) -> Self {
+        Self { replay }
     }
 
-    /// Lines of the whole log.
+    /// Describes the whole log.
     ///
     /// # Errors
-    /// `Before` if it no longer has its start: give a walk from a base.
+    /// `NotRetained` if the log lacks its start. Use `new` with a replay from a base snapshot instead.
     pub fn of(log: &Log) -> Result<Self, HistoryError> {
         match log.reader().start() {
             0 => Ok(Self::new(LogReplay::new(log.reader().clone(), State::default(), u64::MAX))),
-            _ => Err(HistoryError::Before { oldest: History::open(log.reader().clone())?.oldest() }),
+            _ => Err(HistoryError::NotRetained { oldest: History::open(log.reader().clone())?.oldest() }),
         }
     }
 
     fn line(&mut self) -> Result<Option<Line>, HistoryError> {
-        let before = self.walk.state().clone();
-        let Some(step) = self.walk.step()? else { return Ok(None) };
+        let before = self.replay.state().outcomes.clone();
+        let Some(step) = self.replay.step()? else { return Ok(None) };
         let mut line = Line {
             index: step.frame.index,
             term: step.frame.term,
@@ -153,22 +153,13 @@ impl Lines {
             revisions: step.events.first().zip(step.events.last()).map(|(first, last)| (first.revision, last.revision)),
             commands: Vec::new(),
         };
-        if step.frame.kind == Kind::Normal {
-            let damaged = |why| HistoryError::Record { index: step.frame.index, why };
-            let entry = record::decode(&step.frame.payload).map_err(damaged)?;
-            line.time = entry.time;
-            // Folded once more, command by command, on the state before it: the same outcomes, told apart.
-            let mut state = before;
-            let mut here = BTreeSet::new();
-            let mut known = |id| state.outcomes.by_id.contains_key(&id) || !here.insert(id);
-            let again: Vec<_> = entry.commands.iter().map(|command| known(command.id)).collect();
-            let applied = crate::apply::apply(&mut state, step.frame.index, &entry);
-            for ((command, outcome), again) in entry.commands.iter().zip(&applied.outcomes).zip(again) {
-                line.commands.push(command_line(command, outcome, again, &step.events));
-            }
+        let mut seen = BTreeSet::new();
+        for (command, outcome) in step.commands.iter().zip(&step.outcomes) {
+            let again = before.by_id.contains_key(&command.id) || !seen.insert(command.id);
+            line.commands.push(command_line(command, outcome, again, &step.events));
         }
-        // Raft's own entries have no stamp: they came no earlier than what was before them.
-        line.time = line.time.max(self.walk.state().view.time);
+        // Blank and membership entries have no timestamp, so they get that of their predecessor.
+        line.time = line.time.max(self.replay.state().view.time);
         Ok(Some(line))
     }
 }
@@ -208,7 +199,7 @@ fn change_line(event: &WatchEvent) -> ChangeLine {
     ChangeLine { act: event.act, key: event.object.key.clone(), revision: event.revision, changed }
 }
 
-/// JSON pointers of what differs between two values, the members that the fold itself writes left out.
+/// Collects the JSON pointers of the fields that differ between two values, except for `resourceVersion`.
 fn differences(before: &Value, after: &Value, at: &mut String, found: &mut Vec<String>) {
     if before == after || found.len() >= DIFFERENCES_MAX || at == "/metadata/resourceVersion" {
         return;

@@ -1,9 +1,9 @@
-//! A whole state as one stream of bytes, checked and versioned: what a new member is sent, and what old views are replayed from.
-//! It reads and writes streams it is handed, and believes nothing that it did not check.
+//! The versioned and checksummed format of a whole state. Transfers to new members and base snapshots use it.
 //!
-//! `RUTTERSN`, version u32, zeros u32, then blocks: length u32, crc32c u32, payload. The first block is the summary (index, revision,
-//! time, state hash, chain, objects, outcomes, outcomes gone), then come blocks of objects, then of outcomes, each filled in order.
-use crate::encoding::{self, Malformed, Parts};
+//! `RUTTERSN`, version u32, zeros u32, then blocks: length u32, crc32c u32, payload. The first block is the summary
+//! (index, revision, time, state hash, chain, and the numbers of objects, outcomes and expired outcomes). Blocks of
+//! objects follow, then blocks of outcomes.
+use crate::encoding::{self, Decoder, Malformed};
 use crate::limits::SNAPSHOT_BLOCK_BYTES_MAX;
 use crate::log::frame::ChainHash;
 use crate::state::State;
@@ -14,20 +14,20 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"RUTTERSN";
-/// Version 1 had no times of outcomes: they count as new.
+/// Version 1 has no timestamps for outcomes. They get the snapshot's time.
 const VERSION: u32 = 2;
 const FIRST_VERSION: u32 = 1;
 /// Bytes after which a block is closed.
 const BLOCK_BYTES: usize = 256 * 1024;
 
-/// Why a stream is no snapshot.
+/// The reason why a snapshot cannot be read.
 #[derive(Debug)]
 pub enum SnapshotError {
     Io(io::Error),
-    /// Written by a later Rutter, or no snapshot at all.
+    /// A later version of Rutter wrote the data, or it is not a snapshot.
     Version,
     Damaged(&'static str),
-    /// All bytes are whole, but the state is not the one whose hash was written.
+    /// All checksums are valid, but the state's hash differs from the saved hash.
     Hash {
         wanted: StateHash,
         found: StateHash,
@@ -37,10 +37,8 @@ pub enum SnapshotError {
 impl std::fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Io(why) => write!(f, "the snapshot cannot be read: {why}; ask for it again"),
-            Self::Version => {
-                f.write_str("this is no snapshot that this binary reads (versions 1 and 2): use a later Rutter")
-            }
+            Self::Io(error) => write!(f, "the snapshot cannot be read: {error}; ask for it again"),
+            Self::Version => f.write_str("the data is not a snapshot of version 1 or 2: use a later Rutter"),
             Self::Damaged(what) => write!(f, "the snapshot is damaged ({what}): ask for it again"),
             Self::Hash { wanted, found } => {
                 write!(f, "the snapshot's state has hash {found} where {wanted} was written: ask another member for it")
@@ -52,24 +50,24 @@ impl std::fmt::Display for SnapshotError {
 impl std::error::Error for SnapshotError {}
 
 impl From<io::Error> for SnapshotError {
-    fn from(why: io::Error) -> Self {
-        match why.kind() {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
             io::ErrorKind::UnexpectedEof => Self::Damaged("it ends too early"),
-            _ => Self::Io(why),
+            _ => Self::Io(error),
         }
     }
 }
 
 impl From<Malformed> for SnapshotError {
     fn from(_: Malformed) -> Self {
-        Self::Damaged("a block makes no sense")
+        Self::Damaged("a block cannot be decoded")
     }
 }
 
-/// Writes `state`, and the chain of the log entry it stands at.
+/// Writes `state` and the log's hash at its last entry.
 ///
 /// # Errors
-/// Those of `out`.
+/// Any error of `out`.
 pub fn write(state: &State, chain: ChainHash, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(&MAGIC)?;
     out.write_all(&VERSION.to_le_bytes())?;
@@ -82,7 +80,7 @@ pub fn write(state: &State, chain: ChainHash, out: &mut dyn Write) -> io::Result
     }
     summary.extend_from_slice(&view.hash.0.to_le_bytes());
     summary.extend_from_slice(&chain.0);
-    for number in [objects as u64, state.outcomes.order.len() as u64, state.outcomes.gone] {
+    for number in [objects as u64, state.outcomes.order.len() as u64, state.outcomes.dropped] {
         summary.extend_from_slice(&number.to_le_bytes());
     }
     write_block(out, &summary)?;
@@ -96,7 +94,7 @@ pub fn write(state: &State, chain: ChainHash, out: &mut dyn Write) -> io::Result
         block.extend_from_slice(&id.0.to_le_bytes());
         block.extend_from_slice(&time.0.to_le_bytes());
         let kept = state.outcomes.by_id.get(id).expect("each id in order has its outcome");
-        encoding::put_kept(&mut block, kept);
+        encoding::put_outcome(&mut block, kept);
         flush_block(out, &mut block, BLOCK_BYTES)?;
     }
     flush_block(out, &mut block, 1)
@@ -117,10 +115,10 @@ fn write_block(out: &mut dyn Write, block: &[u8]) -> io::Result<()> {
     out.write_all(block)
 }
 
-/// Reads a state and the chain of the log entry it stands at; the state's hash is computed anew and compared.
+/// Reads a state and the log's hash at its last entry. Recomputes and verifies the state hash.
 ///
 /// # Errors
-/// If a byte is not what was written.
+/// If the snapshot is damaged.
 pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
     let mut lead = [0; 16];
     input.read_exact(&mut lead)?;
@@ -129,11 +127,11 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
         return Err(SnapshotError::Version);
     }
     let summary = read_block(input)?;
-    let mut parts = Parts(&summary);
+    let mut parts = Decoder(&summary);
     let (index, revision, time) = (parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
     let wanted = StateHash(parts.u128()?);
     let chain = ChainHash(parts.u128()?.to_le_bytes());
-    let (objects, outcomes, gone) = (parts.u64()?, parts.u64()?, parts.u64()?);
+    let (objects, outcomes, dropped) = (parts.u64()?, parts.u64()?, parts.u64()?);
     parts.end()?;
     let mut state = State::default();
     read_items(input, objects, &mut |parts| {
@@ -143,15 +141,15 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
         Ok(())
     })?;
     if state.view.all().count() as u64 != objects {
-        return Err(SnapshotError::Damaged("one object twice"));
+        return Err(SnapshotError::Damaged("an object appears twice"));
     }
     read_items(input, outcomes, &mut |parts| {
         let id = CommandId(parts.u128()?);
         let kept_at = if timed { Millis(parts.u64()?) } else { time };
-        state.outcomes.restore(id, encoding::kept(parts)?, kept_at);
+        state.outcomes.restore(id, encoding::outcome(parts)?, kept_at);
         Ok(())
     })?;
-    state.outcomes.gone = gone;
+    state.outcomes.dropped = dropped;
     state.view.restored(index, revision, time);
     let found = state.view.hash;
     if found != wanted {
@@ -163,14 +161,14 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
 fn read_items(
     input: &mut dyn Read,
     count: u64,
-    item: &mut dyn FnMut(&mut Parts<'_>) -> Result<(), Malformed>,
+    item: &mut dyn FnMut(&mut Decoder<'_>) -> Result<(), Malformed>,
 ) -> Result<(), SnapshotError> {
     let mut left = count;
     while left > 0 {
         let block = read_block(input)?;
-        let mut parts = Parts(&block);
+        let mut parts = Decoder(&block);
         while !parts.0.is_empty() {
-            left = left.checked_sub(1).ok_or(SnapshotError::Damaged("more than it says"))?;
+            left = left.checked_sub(1).ok_or(SnapshotError::Damaged("it has more items than its summary states"))?;
             item(&mut parts)?;
         }
     }
@@ -186,7 +184,7 @@ fn read_block(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
         return Err(SnapshotError::Damaged("a block has an impossible length"));
     }
     let mut block = Vec::new();
-    // Grows with what comes, not with what is claimed.
+    // The buffer grows with the bytes that are read, because the stated length may be false.
     input.take(u64::from(length)).read_to_end(&mut block)?;
     if block.len() != length as usize {
         return Err(SnapshotError::Damaged("it ends too early"));
@@ -200,14 +198,14 @@ fn read_block(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::Kept;
+    use crate::state::StoredOutcome;
 
     /// As version 1 wrote it: outcomes without their times.
     #[test]
     fn the_first_version_is_still_read() {
         let mut state = State::default();
         state.view.restored(5, Revision(3), Millis(70));
-        state.outcomes.restore(CommandId(9), Kept::Done { first: Revision(1), last: Revision(3) }, Millis(70));
+        state.outcomes.restore(CommandId(9), StoredOutcome::Done { first: Revision(1), last: Revision(3) }, Millis(70));
         let mut bytes = Vec::new();
         write(&state, ChainHash([3; 16]), &mut bytes).expect("writes");
         let same = |(read, _): (State, ChainHash)| assert_eq!(read.outcomes, state.outcomes);

@@ -1,5 +1,6 @@
-//! What the fold changes: the newest view, and the outcomes kept for retries. One writer holds it; readers get its views.
-use crate::view::{INDEXED_FIELDS, Kind, View, place};
+//! The state that log entries change: the newest view, and the outcomes that are stored for retries. One writer owns
+//! it, and readers get its views.
+use crate::view::{INDEXED_FIELDS, ResourceObjects, View, map_key};
 use api::command::{CommandId, Refusal};
 use api::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
 use api::object::Object;
@@ -15,28 +16,29 @@ pub struct State {
     pub(crate) outcomes: Outcomes,
 }
 
-/// The last outcomes by command id: a retry is answered, not done again. Cloned in O(1), as the view is.
+/// Recent outcomes by command id, so that a retried command is not applied twice. Cloning takes O(1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outcomes {
-    /// How many came before the oldest in `order`.
-    pub(crate) gone: u64,
-    /// The oldest first, each with the state's time when it came.
+    /// The number of outcomes that were dropped.
+    pub(crate) dropped: u64,
+    /// Command ids with the time at which they were applied, oldest first.
     pub(crate) order: imbl::Vector<(CommandId, Millis)>,
-    pub(crate) by_id: imbl::OrdMap<CommandId, Kept>,
+    pub(crate) by_id: imbl::OrdMap<CommandId, StoredOutcome>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum StoredOutcome {
     Done { first: Revision, last: Revision },
     Refused { write: u32, refusal: Refusal },
 }
 
-/// Old outcomes that are dropped as one new comes: more than one, so that what a burst has left goes, and few, so that nobody waits.
+/// Expired outcomes that each new outcome removes. More than one shrinks the map after a burst, and a small number
+/// keeps latency low.
 const DROPPED_AT_ONCE: usize = 2;
 
 impl Outcomes {
-    /// Keeps one of the time `now`, and drops the oldest that need not be kept any more.
-    pub(crate) fn keep(&mut self, id: CommandId, kept: Kept, now: Millis) {
+    /// Stores an outcome with the time `now`, and drops expired ones.
+    pub(crate) fn keep(&mut self, id: CommandId, kept: StoredOutcome, now: Millis) {
         self.restore(id, kept, now);
         for _ in 0..DROPPED_AT_ONCE {
             let many = self.order.len();
@@ -46,7 +48,7 @@ impl Outcomes {
             }
             if let Some((oldest, _)) = self.order.pop_front() {
                 self.by_id.remove(&oldest);
-                self.gone += 1;
+                self.dropped += 1;
             }
         }
     }
@@ -56,14 +58,14 @@ impl Outcomes {
         let earlier = |(_, at): &(CommandId, Millis)| if *at < time { Ordering::Less } else { Ordering::Greater };
         let end = self.order.binary_search_by(earlier).unwrap_or_else(|end| end);
         let done = (0..end).rev().find_map(|at| match self.by_id.get(&self.order.get(at)?.0)? {
-            Kept::Done { last, .. } => Some(*last),
-            Kept::Refused { .. } => None,
+            StoredOutcome::Done { last, .. } => Some(*last),
+            StoredOutcome::Refused { .. } => None,
         });
-        done.or((self.gone == 0).then_some(Revision(0)))
+        done.or((self.dropped == 0).then_some(Revision(0)))
     }
 
-    /// Puts back one that was kept.
-    pub(crate) fn restore(&mut self, id: CommandId, kept: Kept, time: Millis) {
+    /// Stores an outcome without dropping any.
+    pub(crate) fn restore(&mut self, id: CommandId, kept: StoredOutcome, time: Millis) {
         if self.by_id.insert(id, kept).is_none() {
             self.order.push_back((id, time));
         }
@@ -71,20 +73,26 @@ impl Outcomes {
 }
 
 impl State {
-    /// The present. O(1).
+    /// Returns the current view, in O(1).
     #[must_use]
     pub fn view(&self) -> View {
         self.view.clone()
     }
 
-    /// The key with resource and namespace shared with the objects that are there: a million objects hold one `pods`.
+    /// Drops all stored outcomes, so that a retried command is applied again. Only an injected bug does this.
+    pub fn forget_outcomes(&mut self) {
+        self.outcomes =
+            Outcomes { dropped: self.outcomes.dropped + self.outcomes.order.len() as u64, ..Outcomes::default() };
+    }
+
+    /// Returns an equal key that shares its resource and namespace strings with existing objects, to save memory.
     pub(crate) fn shared(&self, key: &Key) -> Key {
         let Some((resource, kind)) = self.view.kinds.get_key_value(&*key.resource) else { return key.clone() };
         let namespace = kind.counts.get_key_value(&*key.namespace).map_or(&key.namespace, |(namespace, _)| namespace);
         Key { resource: resource.clone(), namespace: namespace.clone(), name: key.name.clone() }
     }
 
-    /// Puts `object` where `before` stands, or where nothing does.
+    /// Inserts `object`. `before` is the object that it replaces, if any.
     pub(crate) fn insert(&mut self, object: Arc<Object>, before: Option<&Arc<Object>>) {
         if let Some(before) = before {
             self.remove_from_indexes(before);
@@ -95,10 +103,10 @@ impl State {
             view.owned.insert((api::object::Uid(owner.uid), object.key.clone()), ());
         }
         if !view.kinds.contains_key(&*object.key.resource) {
-            view.kinds.insert(object.key.resource.clone(), Kind::default());
+            view.kinds.insert(object.key.resource.clone(), ResourceObjects::default());
         }
         let Some(kind) = view.kinds.get_mut(&*object.key.resource) else { return };
-        let at: Arc<str> = place(&object.key.namespace, &object.key.name).into();
+        let at: Arc<str> = map_key(&object.key.namespace, &object.key.name).into();
         for (path, value) in indexed(&object) {
             kind.fields.insert((path.into(), value.into(), at.clone()), ());
         }
@@ -111,31 +119,31 @@ impl State {
         kind.objects.insert(at, object);
     }
 
-    /// Takes `object` away, which is there.
+    /// Removes `object`, which must exist.
     pub(crate) fn remove(&mut self, object: &Arc<Object>) {
         self.remove_from_indexes(object);
         if let Some(kind) = self.view.kinds.get_mut(&*object.key.resource) {
-            kind.objects.remove(place(&object.key.namespace, &object.key.name).as_str());
+            kind.objects.remove(map_key(&object.key.namespace, &object.key.name).as_str());
             let count = kind.counts.get(&object.key.namespace).copied().unwrap_or(0);
             if count > 1 {
                 kind.counts.insert(object.key.namespace.clone(), count - 1);
             } else {
                 kind.counts.remove(&object.key.namespace);
             }
-            // A kind without objects leaves no trace, so that a restored state is the same as a folded one.
+            // Remove an empty resource, so that a restored state equals a replayed one.
             if kind.objects.is_empty() {
                 self.view.kinds.remove(&*object.key.resource);
             }
         }
     }
 
-    /// Takes `old`, which is there, out of hash and indexes.
+    /// Removes the existing object `old` from the state hash and the indexes.
     fn remove_from_indexes(&mut self, old: &Object) {
         let view = &mut self.view;
         if let Some(kind) = view.kinds.get_mut(&*old.key.resource)
             && indexed(old).next().is_some()
         {
-            let at: Arc<str> = place(&old.key.namespace, &old.key.name).into();
+            let at: Arc<str> = map_key(&old.key.namespace, &old.key.name).into();
             for (path, value) in indexed(old) {
                 kind.fields.remove(&(path.into(), value.into(), at.clone()));
             }
@@ -157,7 +165,7 @@ mod tests {
 
     fn fill(outcomes: &mut Outcomes, ids: std::ops::Range<usize>, now: u64) {
         for id in ids {
-            let done = Kept::Done { first: Revision(id as u64), last: Revision(id as u64) };
+            let done = StoredOutcome::Done { first: Revision(id as u64), last: Revision(id as u64) };
             outcomes.keep(CommandId(id as u128), done, Millis(now));
         }
     }
@@ -172,15 +180,15 @@ mod tests {
         let (few, age) = (OUTCOMES_KEPT, OUTCOMES_KEPT_MS);
         fill(&mut outcomes, 0..few, 0);
         fill(&mut outcomes, few..few + 10, 10 * age);
-        assert!(!knows(&outcomes, 9) && knows(&outcomes, 10), "few, however old, then the oldest go");
+        assert!(!knows(&outcomes, 9) && knows(&outcomes, 10), "old outcomes are dropped only above the minimum count");
         fill(&mut outcomes, few + 10..3 * few, 10 * age);
-        assert!(outcomes.order.len() >= 2 * few, "many, while they are young");
+        assert!(outcomes.order.len() >= 2 * few, "recent outcomes are kept above the minimum count");
         fill(&mut outcomes, 3 * few..3 * few + 10, 11 * age);
-        assert!(knows(&outcomes, few), "at its age it is still there");
+        assert!(knows(&outcomes, few), "an outcome is kept at exactly the maximum age");
         fill(&mut outcomes, 3 * few + 10..6 * few, 11 * age + 1);
-        assert!(!knows(&outcomes, few) && !knows(&outcomes, 2 * few), "what a burst left has gone");
+        assert!(!knows(&outcomes, few) && !knows(&outcomes, 2 * few), "the outcomes of a burst expire");
         fill(&mut outcomes, 6 * few..6 * few + OUTCOMES_MAX, 11 * age + 1);
         assert_eq!((outcomes.order.len(), outcomes.by_id.len()), (OUTCOMES_MAX, OUTCOMES_MAX));
-        assert_eq!(outcomes.gone as usize + outcomes.order.len(), 6 * few + OUTCOMES_MAX);
+        assert_eq!(outcomes.dropped as usize + outcomes.order.len(), 6 * few + OUTCOMES_MAX);
     }
 }

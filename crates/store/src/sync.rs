@@ -1,4 +1,4 @@
-//! The locks and atomics of what several threads share: the standard library's, or loom's, which tries every interleaving. No logic.
+//! Locks and atomics: those of the standard library, or loom's when it checks all interleavings.
 #[cfg(loom)]
 pub(crate) use loom::sync::{Mutex, MutexGuard, atomic::AtomicU64};
 #[cfg(not(loom))]

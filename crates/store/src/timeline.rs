@@ -1,5 +1,5 @@
-//! Which revision was the newest at a moment of the last hour, to the minute. It is kept in memory; after a start it is read from the
-//! outcomes that the state remembers.
+//! Maps each minute of the last hour to its newest revision. The map is in memory, and is rebuilt from the stored
+//! outcomes after a start.
 use crate::limits::TIMELINE_MINUTES;
 use crate::state::State;
 use api::revision::{Millis, Revision};
@@ -39,7 +39,8 @@ impl Timeline {
         }
     }
 
-    /// The newest revision when the minute of `time` began. Where that is not known, the first that is.
+    /// Returns the newest revision at the start of the minute of `time`. If that is unknown, returns the first known
+    /// revision.
     pub(crate) fn revision_at(&self, time: Millis) -> Revision {
         let minute = time.0 / MINUTE_MS;
         let before = self.minutes.iter().rev().find(|(at, _)| *at < minute);
@@ -50,13 +51,13 @@ impl Timeline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::Kept;
+    use crate::state::StoredOutcome;
     use api::command::CommandId;
 
     fn enter(state: &mut State, minute: u64, revision: u64) {
         state.view.time = Millis(minute * MINUTE_MS + 30_000);
         state.view.revision = Revision(revision);
-        let done = Kept::Done { first: Revision(revision), last: Revision(revision) };
+        let done = StoredOutcome::Done { first: Revision(revision), last: Revision(revision) };
         state.outcomes.keep(CommandId(revision.into()), done, state.view.time);
     }
 
@@ -83,7 +84,7 @@ mod tests {
     #[test]
     fn where_outcomes_are_forgotten_the_first_known_revision_is_told() {
         let (mut state, mut timeline) = (State::default(), Timeline::default());
-        state.outcomes.gone = 3;
+        state.outcomes.dropped = 3;
         enter(&mut state, 1_000, 50);
         timeline.note(&state);
         assert_eq!(timeline.revision_at(Millis(990 * MINUTE_MS)), Revision(50));

@@ -1,4 +1,4 @@
-//! The present at one revision: immutable, cloned in O(1), read without locks. It offers no way to change anything.
+//! `View` holds all objects at one revision. It is immutable, cloned in O(1) and read without locks.
 use api::object::key::Key;
 use api::object::{Object, Uid};
 use api::revision::{Millis, Revision};
@@ -38,7 +38,7 @@ pub struct View {
     pub(crate) index: u64,
     pub(crate) time: Millis,
     pub(crate) hash: StateHash,
-    pub(crate) kinds: OrdMap<Arc<str>, Kind>,
+    pub(crate) kinds: OrdMap<Arc<str>, ResourceObjects>,
     pub(crate) owned: OrdMap<(Uid, Key), ()>,
 }
 
@@ -46,9 +46,9 @@ type Objects = OrdMap<Arc<str>, Arc<Object>>;
 
 /// The objects of one resource, by namespace and name, and by the fields that are looked up.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Kind {
+pub(crate) struct ResourceObjects {
     pub(crate) objects: Objects,
-    /// (field path, value, place), for `INDEXED_FIELDS`.
+    /// (field path, value, map key), for `INDEXED_FIELDS`.
     pub(crate) fields: OrdMap<(Arc<str>, Arc<str>, Arc<str>), ()>,
     pub(crate) counts: OrdMap<Arc<str>, usize>,
 }
@@ -58,13 +58,14 @@ static EMPTY: LazyLock<Objects> = LazyLock::new(OrdMap::new);
 /// Facet fields by which a view finds objects in O(matches).
 pub const INDEXED_FIELDS: [&str; 1] = ["spec.nodeName"];
 
-/// The place of an object among those of its resource. NUL cannot stand in a name, so the order is namespace, then name.
-pub(crate) fn place(namespace: &str, name: &str) -> String {
+/// Returns an object's key in the map of its resource. Names cannot contain NUL, so keys sort by namespace and then by
+/// name.
+pub(crate) fn map_key(namespace: &str, name: &str) -> String {
     [namespace, "\0", name].concat()
 }
 
-/// The longest usual place: a DNS label, NUL, and a DNS subdomain. Looking one up allocates nothing.
-const PLACE_BYTES: usize = 63 + 1 + 253;
+/// The longest usual map key: a DNS label, NUL, and a DNS subdomain. Looking up such a key allocates nothing.
+const MAP_KEY_BYTES: usize = 63 + 1 + 253;
 
 impl View {
     /// The revision of the newest change in it.
@@ -79,7 +80,7 @@ impl View {
         self.index
     }
 
-    /// The stamp of the newest entry in it.
+    /// The timestamp of the newest entry in it.
     #[must_use]
     pub fn time(&self) -> Millis {
         self.time
@@ -93,9 +94,9 @@ impl View {
     #[must_use]
     pub fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<&Arc<Object>> {
         let objects = &self.kinds.get(resource)?.objects;
-        let mut buffer = [0; PLACE_BYTES];
+        let mut buffer = [0; MAP_KEY_BYTES];
         let Some(at) = buffer.get_mut(..namespace.len() + 1 + name.len()) else {
-            return objects.get(place(namespace, name).as_str());
+            return objects.get(map_key(namespace, name).as_str());
         };
         at[..namespace.len()].copy_from_slice(namespace.as_bytes());
         at[namespace.len() + 1..].copy_from_slice(name.as_bytes());
@@ -116,7 +117,7 @@ impl View {
         self.list_after(resource, namespace, None)
     }
 
-    /// As `list`, but only what comes after (namespace, name): the next page.
+    /// Like `list`, but starts after (namespace, name). Pagination uses it.
     pub fn list_after<'a>(
         &'a self,
         resource: &str,
@@ -124,8 +125,8 @@ impl View {
         after: Option<(&str, &str)>,
     ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
         let start = match (after, namespace) {
-            (Some((namespace, name)), _) => Bound::Excluded(Arc::from(place(namespace, name))),
-            (None, Some(namespace)) => Bound::Included(Arc::from(place(namespace, ""))),
+            (Some((namespace, name)), _) => Bound::Excluded(Arc::from(map_key(namespace, name))),
+            (None, Some(namespace)) => Bound::Included(Arc::from(map_key(namespace, ""))),
             (None, None) => Bound::Unbounded,
         };
         let end = match namespace {
@@ -139,7 +140,7 @@ impl View {
             .map(|(_, object)| object)
     }
 
-    /// How many objects `list` would give, without walking them.
+    /// Counts the objects that `list` would return, without iterating over them.
     #[must_use]
     pub fn count(&self, resource: &str, namespace: Option<&str>) -> usize {
         let Some(kind) = self.kinds.get(resource) else { return 0 };
@@ -185,7 +186,7 @@ impl View {
         counts.map(|namespace| &**namespace).filter(|namespace| !namespace.is_empty())
     }
 
-    /// What differs in `newer`, ordered by key, in O(differences): (before, after).
+    /// Returns each object that differs in `newer` as (before, after), ordered by key, in O(differences).
     pub fn diff<'a>(
         &'a self,
         newer: &'a Self,
@@ -193,7 +194,7 @@ impl View {
         let resources: std::collections::BTreeSet<&Arc<str>> = self.kinds.keys().chain(newer.kinds.keys()).collect();
         resources.into_iter().flat_map(move |resource| {
             let (old, new) = (self.kinds.get(resource), newer.kinds.get(resource));
-            let objects = |kind: Option<&'a Kind>| kind.map_or(&*EMPTY, |kind| &kind.objects);
+            let objects = |kind: Option<&'a ResourceObjects>| kind.map_or(&*EMPTY, |kind| &kind.objects);
             let (old, new) = (objects(old), objects(new));
             old.diff(new).map(|item| match item {
                 DiffItem::Add(_, after) => (None, Some(after)),
@@ -211,13 +212,13 @@ impl View {
         ResourceSubset { objects: resources.iter().map(|resource| (*resource, objects(resource))).collect() }
     }
 
-    /// The hash computed anew from all objects; it equals `hash` unless memory or code is at fault.
+    /// Recomputes the hash from all objects. It equals `hash` unless memory or code is faulty.
     #[must_use]
     pub fn rehash(&self) -> StateHash {
         StateHash(self.all().map(|object| api::object::hash(&object.key, &object.bytes)).fold(0, u128::wrapping_add))
     }
 
-    /// Sets what a restored view stands at, once its objects are in it.
+    /// Sets the position of a restored view.
     pub(crate) fn restored(&mut self, index: u64, revision: Revision, time: Millis) {
         (self.index, self.revision, self.time) = (index, revision, time);
     }
@@ -228,7 +229,7 @@ impl View {
     }
 }
 
-/// What admission looks up.
+/// Admission plug-ins read objects through this interface.
 impl api::admission::request::ObjectReader for View {
     fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Arc<Object>> {
         self.get(resource, namespace, name).cloned()
@@ -246,16 +247,18 @@ pub struct ResourceSubset {
 }
 
 impl ResourceSubset {
-    /// Whether nothing of it has changed in `view`, in O(resources). It may say no of what was changed back.
+    /// Whether these resources are unchanged in `view`, in O(resources). It may return false after a change that was
+    /// reverted.
     #[must_use]
-    pub fn is_of(&self, view: &View) -> bool {
+    pub fn is_current(&self, view: &View) -> bool {
         let same = |(resource, objects): &(&str, Objects)| {
             objects.ptr_eq(view.kinds.get(*resource).map_or(&*EMPTY, |kind| &kind.objects))
         };
         !self.objects.is_empty() && self.objects.iter().all(same)
     }
 
-    /// What differs in `newer`, a part of the same resources, in O(differences): (before, after).
+    /// Returns each object that differs in `newer` as (before, after), in O(differences). Both subsets must have the
+    /// same resources.
     pub fn diff<'a>(
         &'a self,
         newer: &'a Self,

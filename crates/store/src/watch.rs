@@ -1,5 +1,5 @@
-//! Who is told of a change. Watchers of one interest share a topic: a ring of the events it wants. A change costs what it matters
-//! to; a slow watcher costs a cursor, never a queue. It knows wakers, not a runtime, and never keeps the writer waiting on a reader.
+//! Delivers events to watchers. Watchers with the same filter share a topic, which is a ring of the matching events. An
+//! event costs time only for matching topics. A slow watcher is only a cursor and never blocks the writer.
 use crate::limits::{RING_BYTES_MAX, RING_EVENTS_MAX, TOPICS_SWEPT, WATCH_BATCH_BYTES};
 use crate::sync::{AtomicU64, Mutex, MutexGuard};
 use api::injected_bugs::{Bug, injected};
@@ -11,10 +11,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// What a watcher wants: all events of a resource, or those of one namespace, name, or field value, before or after the change.
+/// Selects events by resource, namespace, name or field value. The field may match before or after the change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WatchFilter {
-    /// `None`: of every resource (deciders).
+    /// `None` selects all resources, as the controllers do.
     pub resource: Option<Arc<str>>,
     pub namespace: Option<Arc<str>>,
     pub name: Option<Arc<str>>,
@@ -24,7 +24,7 @@ pub struct WatchFilter {
 
 impl WatchFilter {
     #[must_use]
-    pub fn wants(&self, event: &WatchEvent) -> bool {
+    pub fn matches(&self, event: &WatchEvent) -> bool {
         let key = &event.object.key;
         let is = |want: &Option<Arc<str>>, have: &Arc<str>| want.as_ref().is_none_or(|want| want == have);
         is(&self.resource, &key.resource)
@@ -37,14 +37,14 @@ impl WatchFilter {
     }
 }
 
-/// The watcher's cursor lies before what is in memory; it must read on from the log.
+/// The watcher's cursor is older than the events in memory. The caller must read from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionTooOld {
     /// The oldest revision after which events can be given from memory.
     pub oldest: Revision,
 }
 
-/// Where events are published and watchers begin. Cloning it clones the handle.
+/// Publishes events and creates watchers. Clones share the same hub.
 #[derive(Clone, Debug, Default)]
 pub struct Hub {
     shared: Arc<Shared>,
@@ -53,19 +53,19 @@ pub struct Hub {
 #[derive(Debug, Default)]
 struct Shared {
     registry: Mutex<Registry>,
-    /// Every event up to here stands in the rings of those who want it.
+    /// All events up to this revision are in the rings of their topics.
     newest: AtomicU64,
 }
 
-/// All recent events, and who wants which. Locked by the writer, and by watchers as they come and go; never while one waits or reads.
+/// All recent events and all topics. Watchers lock it only when they are created or dropped.
 #[derive(Debug)]
 struct Registry {
     recent: Ring,
     /// Events kept in `recent`.
     events_max: usize,
     topics: BTreeMap<WatchFilter, Arc<Topic>>,
-    /// Which parts of an interest are in use, and by how many topics: only these are looked up for an event.
-    shapes: BTreeMap<Shape, usize>,
+    /// The shapes of the filters in use, with their numbers of topics. Only these shapes are looked up for an event.
+    shapes: BTreeMap<FilterShape, usize>,
     watchers: u64,
     /// The topic after which the next sweep begins.
     swept: Option<WatchFilter>,
@@ -84,11 +84,11 @@ impl Default for Registry {
     }
 }
 
-/// Which parts an interest names: resource, namespace, name, and the path of its field.
+/// The parts that a filter sets: resource, namespace, name, and the path of its field.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Shape(bool, bool, bool, Option<Arc<str>>);
+struct FilterShape(bool, bool, bool, Option<Arc<str>>);
 
-/// The watchers of one interest.
+/// The watchers with the same filter.
 #[derive(Debug, Default)]
 struct Topic {
     state: Mutex<TopicState>,
@@ -98,7 +98,7 @@ struct Topic {
 struct TopicState {
     ring: Ring,
     watchers: usize,
-    /// Those who wait, by watcher.
+    /// The wakers of waiting watchers, by watcher id.
     waiting: BTreeMap<u64, Waker>,
 }
 
@@ -107,7 +107,7 @@ struct Ring {
     /// It holds every event after this revision.
     after: Revision,
     events: VecDeque<Arc<WatchEvent>>,
-    /// Of the objects that the events brought; what they replaced, an earlier event brought.
+    /// Bytes of the events' new objects. Replaced objects were counted with an earlier event.
     bytes: usize,
 }
 
@@ -148,21 +148,21 @@ impl Ring {
     }
 }
 
-/// One watcher.
+/// A cursor into a topic.
 #[derive(Debug)]
 pub struct Watcher {
     shared: Arc<Shared>,
     topic: Arc<Topic>,
-    interest: WatchFilter,
+    filter: WatchFilter,
     id: u64,
     cursor: Revision,
 }
 
-/// What a watcher is given: events it wants, and how far it has now seen.
+/// Events for a watcher, and the revision that it has reached.
 #[derive(Clone, Debug)]
 pub struct Batch {
     pub events: Vec<Arc<WatchEvent>>,
-    /// Every event up to here that it wants has been given.
+    /// All matching events up to this revision were delivered.
     pub through: Revision,
 }
 
@@ -210,7 +210,7 @@ impl Hub {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// The state has jumped to `revision` without events (a snapshot was installed): every watcher before it is behind.
+    /// Jumps to `revision` without events, after a snapshot was installed. Watchers before it get `RevisionTooOld`.
     pub fn skip_to(&self, revision: Revision) {
         let mut registry = lock(&self.shared.registry);
         registry.recent = Ring::from(revision);
@@ -225,11 +225,11 @@ impl Hub {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// A watcher of what happens after `from`.
+    /// Creates a watcher for the events after `from`.
     ///
     /// # Errors
-    /// If `from` lies before what is in memory; read on from the log.
-    pub fn watch(&self, interest: WatchFilter, from: Revision) -> Result<Watcher, RevisionTooOld> {
+    /// If `from` is older than the events in memory. The caller must read from the log.
+    pub fn watch(&self, filter: WatchFilter, from: Revision) -> Result<Watcher, RevisionTooOld> {
         let mut registry = lock(&self.shared.registry);
         if from < registry.recent.after {
             return Err(RevisionTooOld { oldest: registry.recent.after });
@@ -237,30 +237,30 @@ impl Hub {
         registry.watchers += 1;
         let id = registry.watchers;
         let newest = Revision(self.shared.newest.load(Ordering::Acquire));
-        let topic = registry.topic(&interest, from.min(newest));
+        let topic = registry.topic(&filter, from.min(newest));
         drop(registry);
-        Ok(Watcher { shared: self.shared.clone(), topic, interest, id, cursor: from })
+        Ok(Watcher { shared: self.shared.clone(), topic, filter, id, cursor: from })
     }
 }
 
 impl Registry {
-    /// The topic of `interest` with one more watcher, holding every event after `from`.
-    fn topic(&mut self, interest: &WatchFilter, from: Revision) -> Arc<Topic> {
-        let topic = self.topics.get(interest).cloned().unwrap_or_else(|| {
-            *self.shapes.entry(Shape::of(interest)).or_insert(0) += 1;
+    /// Adds a watcher to the topic of `filter`, and makes sure that the topic has every event after `from`.
+    fn topic(&mut self, filter: &WatchFilter, from: Revision) -> Arc<Topic> {
+        let topic = self.topics.get(filter).cloned().unwrap_or_else(|| {
+            *self.shapes.entry(FilterShape::of(filter)).or_insert(0) += 1;
             let newest = self.recent.events.back().map_or(self.recent.after, |event| event.revision);
             let ring = Ring::from(newest.max(from));
             let topic = Arc::new(Topic { state: Mutex::new(TopicState { ring, ..TopicState::default() }) });
-            self.topics.insert(interest.clone(), topic.clone());
+            self.topics.insert(filter.clone(), topic.clone());
             topic
         });
         let mut state = lock(&topic.state);
         state.watchers += 1;
         if from < state.ring.after {
-            // What the topic lacks is still among the recent events of all.
+            // The topic's missing events are still in the ring of all recent events.
             let end = state.ring.after;
             let lacking = self.recent.after(from).take_while(|event| event.revision <= end);
-            let lacking: Vec<_> = lacking.filter(|event| interest.wants(event)).cloned().collect();
+            let lacking: Vec<_> = lacking.filter(|event| filter.matches(event)).cloned().collect();
             if !injected(Bug::WatchBeginsLate) {
                 lacking.into_iter().rev().for_each(|event| state.ring.push_before(event));
             }
@@ -270,59 +270,59 @@ impl Registry {
         topic
     }
 
-    /// The topics that want `event`, each once.
+    /// Returns each topic that matches `event` once.
     fn topics_of(&self, event: &WatchEvent) -> Vec<Arc<Topic>> {
         let mut found: Vec<Arc<Topic>> = Vec::new();
         let key = &event.object.key;
-        for Shape(resource, namespace, name, path) in self.shapes.keys() {
-            let mut interest = WatchFilter {
+        for FilterShape(resource, namespace, name, path) in self.shapes.keys() {
+            let mut filter = WatchFilter {
                 resource: resource.then(|| key.resource.clone()),
                 namespace: namespace.then(|| key.namespace.clone()),
                 name: name.then(|| key.name.clone()),
                 field: None,
             };
             let Some(path) = path else {
-                found.extend(self.topics.get(&interest).cloned());
+                found.extend(self.topics.get(&filter).cloned());
                 continue;
             };
             let after = event.object.facet.field(path);
             let before = event.before.as_deref().and_then(|before| before.facet.field(path));
             for value in after.into_iter().chain(before.filter(|before| after != Some(before))) {
-                interest.field = Some((path.clone(), value.into()));
-                found.extend(self.topics.get(&interest).cloned());
+                filter.field = Some((path.clone(), value.into()));
+                found.extend(self.topics.get(&filter).cloned());
             }
         }
         found
     }
 
-    /// Lets a few topics drop what the ring of all has dropped, so that a quiet topic does not keep old events for ever.
+    /// Removes expired events from a few topics, so that a quiet topic does not keep them for ever.
     fn sweep(&mut self) {
         let after = self.recent.after;
         let from = match self.swept.take() {
             Some(swept) => std::ops::Bound::Excluded(swept),
             None => std::ops::Bound::Unbounded,
         };
-        for (interest, topic) in self.topics.range((from, std::ops::Bound::Unbounded)).take(TOPICS_SWEPT) {
+        for (filter, topic) in self.topics.range((from, std::ops::Bound::Unbounded)).take(TOPICS_SWEPT) {
             lock(&topic.state).ring.drop_up_to(after);
-            self.swept = Some(interest.clone());
+            self.swept = Some(filter.clone());
         }
     }
 }
 
-impl Shape {
-    fn of(interest: &WatchFilter) -> Self {
-        let path = interest.field.as_ref().map(|(path, _)| path.clone());
-        Self(interest.resource.is_some(), interest.namespace.is_some(), interest.name.is_some(), path)
+impl FilterShape {
+    fn of(filter: &WatchFilter) -> Self {
+        let path = filter.field.as_ref().map(|(path, _)| path.clone());
+        Self(filter.resource.is_some(), filter.namespace.is_some(), filter.name.is_some(), path)
     }
 }
 
 impl Watcher {
-    /// The next events it wants, at most `max` and not many bytes of them; waits while there are none.
+    /// Polls for the next matching events: at most `max`, and about `WATCH_BATCH_BYTES`.
     ///
     /// # Errors
-    /// (as ready value) `Behind` if memory no longer holds what follows its cursor.
+    /// `RevisionTooOld` if the events after the cursor are no longer in memory.
     pub fn poll(&mut self, context: &mut Context<'_>, max: usize) -> Poll<Result<Batch, RevisionTooOld>> {
-        // Read before the ring is looked at: then what the ring does not hold up to here was not wanted.
+        // Read this before the ring. Then every event up to `newest` is either in the ring or does not match.
         let newest = Revision(self.shared.newest.load(Ordering::Acquire));
         let mut state = lock(&self.topic.state);
         if self.cursor < state.ring.after {
@@ -348,7 +348,7 @@ impl Watcher {
         let through = if all { last.max(newest) } else { last };
         self.cursor = self.cursor.max(through);
         if events.is_empty() {
-            // Under the topic's lock: an event comes either before, and was seen, or after, and wakes.
+            // The topic is locked, so every event that was not seen above will wake this watcher.
             state.waiting.insert(self.id, context.waker().clone());
             return Poll::Pending;
         }
@@ -358,7 +358,7 @@ impl Watcher {
         Poll::Ready(Ok(Batch { events, through }))
     }
 
-    /// Every event up to here that it wants has been given.
+    /// Returns the revision up to which all matching events were delivered.
     #[must_use]
     pub fn cursor(&self) -> Revision {
         let newest = Revision(self.shared.newest.load(Ordering::Acquire));
@@ -375,8 +375,8 @@ impl Drop for Watcher {
         let waker = state.waiting.remove(&self.id);
         state.watchers -= 1;
         if state.watchers == 0 {
-            registry.topics.remove(&self.interest);
-            let shape = Shape::of(&self.interest);
+            registry.topics.remove(&self.filter);
+            let shape = FilterShape::of(&self.filter);
             if let Some(count) = registry.shapes.get_mut(&shape) {
                 *count -= 1;
                 if *count == 0 {
@@ -386,7 +386,7 @@ impl Drop for Watcher {
         }
         drop(state);
         drop(registry);
-        // A waker's own drop may do anything: not under our locks.
+        // Dropping a waker can run arbitrary code, so no lock may be held.
         drop(waker);
     }
 }

@@ -1,5 +1,5 @@
-//! How many who bring work meet the one who does it: what is brought while the worker is busy is its next batch. It waits on no timer and
-//! knows a waker, not a runtime; `tests/loom_handover.rs` tries every interleaving.
+//! A queue from many producers to one worker, for group commit. Items that arrive while the worker is busy form its
+//! next batch. It needs no timer and no runtime. `tests/loom_work_queue.rs` checks every interleaving.
 use crate::sync::{Mutex, MutexGuard};
 use std::future::poll_fn;
 use std::sync::PoisonError;
@@ -16,7 +16,7 @@ struct Inner<T> {
     waiting: Vec<T>,
     waker: Option<Waker>,
     closed: bool,
-    /// Set once the work failed: no more is taken.
+    /// The worker's error. After it is set, new items are refused.
     failed: Option<String>,
 }
 
@@ -31,28 +31,28 @@ impl<T> WorkQueue<T> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Brings one piece of work.
+    /// Adds an item.
     ///
     /// # Errors
-    /// The piece itself and why, if the work has failed.
+    /// Returns the item and the reason if the worker has failed.
     pub fn push(&self, one: T) -> Result<(), (T, String)> {
         let mut inner = self.lock();
-        if let Some(why) = inner.failed.clone() {
-            return Err((one, why));
+        if let Some(error) = inner.failed.clone() {
+            return Err((one, error));
         }
         inner.waiting.push(one);
         wake(inner);
         Ok(())
     }
 
-    /// Nothing more will be brought: the worker ends when it has done what waits.
+    /// Closes the queue. The worker ends after the remaining items.
     pub fn close(&self) {
         let mut inner = self.lock();
         inner.closed = true;
         wake(inner);
     }
 
-    /// All that waits; empty once the handover is closed and nothing is left.
+    /// Waits for items and takes all of them. The result is empty only when the queue is closed.
     pub async fn next(&self) -> Vec<T> {
         poll_fn(|context| self.poll(context)).await
     }
@@ -61,7 +61,7 @@ impl<T> WorkQueue<T> {
         let mut inner = self.lock();
         if inner.waiting.is_empty() && !inner.closed {
             if cfg!(weakened) {
-                // What comes between finds nobody to wake.
+                // An item that arrives here wakes no worker. The loom test must find this bug.
                 drop(inner);
                 inner = self.lock();
             }
@@ -71,10 +71,10 @@ impl<T> WorkQueue<T> {
         Poll::Ready(std::mem::take(&mut inner.waiting))
     }
 
-    /// The work has failed: what waits is given back, what comes is refused.
-    pub fn fail(&self, why: &str) -> Vec<T> {
+    /// Records the worker's failure and returns the waiting items. Later items are refused.
+    pub fn fail(&self, error: &str) -> Vec<T> {
         let mut inner = self.lock();
-        inner.failed = Some(why.to_owned());
+        inner.failed = Some(error.to_owned());
         std::mem::take(&mut inner.waiting)
     }
 }

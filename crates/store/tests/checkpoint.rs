@@ -1,6 +1,6 @@
-//! A checkpoint is the state that was saved, or nothing: never another one.
+//! A checkpoint restores exactly the saved state, or nothing.
 #![cfg(feature = "disk")]
-mod voyage;
+mod random_log;
 
 use api::object::Object;
 use api::revision::Revision;
@@ -32,7 +32,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 12, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn checkpoint_then_restore_is_the_identity(entries in voyage::entries(60), every in 1..20_usize) {
+    fn checkpoint_then_restore_is_the_identity(entries in random_log::entries(60), every in 1..20_usize) {
         let directory = tempfile::tempdir().expect("a directory");
         let mut state = State::default();
         let mut saved = State::default();
@@ -54,7 +54,7 @@ proptest! {
             }
         }
         checkpoint.save(&state, ChainHash::default(), b"note").expect("saves");
-        // What comes after is folded to the same: retries are known.
+        // Later entries give the same result, because the restored state recognises retries.
         drop(checkpoint);
         let (_, loaded) = open(directory.path());
         let (mut restored, ..) = loaded.expect("it was saved");
@@ -142,6 +142,6 @@ fn damaged_files_give_an_error_or_the_right_state() {
         }
         std::fs::write(&table, b"nonsense").expect("writes");
     }
-    let mut begun = Checkpoint::open_or_begin(directory.path()).expect("begins anew");
+    let mut begun = Checkpoint::open_or_recreate(directory.path()).expect("begins anew");
     assert!(!matches!(begun.load(), Ok(Some(_))));
 }

@@ -17,7 +17,7 @@ use store::replay::replay;
 const GOLDEN: &[(&str, u64, &str, &str)] =
     &[("v1.log", 6, "d9fe1d8d4ecf796c420eb424ad02c4b8", "8a5effbaa1f4269bcdf7c708cfb3b228")];
 
-/// What the first segment of a log is called.
+/// The name of a log's first segment.
 const FIRST: &str = "segment-0000000000000001.log";
 
 fn place(name: &str) -> PathBuf {

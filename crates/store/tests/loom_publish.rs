@@ -1,5 +1,5 @@
-//! Every interleaving of one writer and its readers on the structure behind `store::publish`. With `--cfg weakened` a reader counts
-//! itself out without releasing what it read, and a model must fail. Run by scripts/loom.
+//! Checks every interleaving of the writer and the readers of `store::publish`. With `--cfg weakened` a reader
+//! decrements its count without release ordering, and a model must fail. scripts/loom runs it.
 #![cfg(loom)]
 
 #[path = "../src/publish/latest.rs"]
@@ -11,7 +11,7 @@ use loom::sync::Arc;
 use loom::sync::atomic::{AtomicUsize, Ordering};
 use loom::thread;
 
-/// A value that loom watches: a clone of one that is being replaced or freed is an error of its own.
+/// A value that loom tracks. Cloning it while it is replaced or freed is an error.
 #[derive(Clone)]
 struct Value(Arc<usize>);
 
@@ -38,7 +38,7 @@ fn readers_get_whole_values_that_never_go_back() {
 #[cfg(not(weakened))]
 fn nobody_sees_a_value_before_it_is_published() {
     let mut model = loom::model::Builder::new();
-    // Two switches suffice for a reader to be caught between looking and counting in while its slot is rewritten.
+    // Two preemptions let the writer reuse a slot between a reader's load and its increment.
     model.preemption_bound = Some(2);
     model.check(|| {
         let latest = Arc::new(Latest::new(Value(Arc::new(0))));

@@ -1,5 +1,5 @@
-//! Every interleaving of the one who publishes events and a watcher (the watch ring). With `--cfg weakened` the watcher reads how far the
-//! publisher has come after it has looked into the ring, and the model must fail. Run by scripts/loom.
+//! Checks every interleaving of the publisher and a watcher. With `--cfg weakened` the watcher reads the newest
+//! revision after the ring, and the model must fail. scripts/loom runs it.
 #![cfg(loom)]
 
 mod sleeper;
@@ -20,7 +20,8 @@ fn event(revision: u64, resource: &str) -> Arc<WatchEvent> {
     Arc::new(WatchEvent { act: EventType::Added, revision: Revision(revision), time: Millis(1), object, before: None })
 }
 
-/// Events 1 and 3 are wanted, 2 is not. Whatever the watcher is told that it has seen, it was given all of before.
+/// Events 1 and 3 match, and event 2 does not. The watcher must have received all matching events up to its reported
+/// revision.
 #[test]
 fn a_watcher_is_given_everything_up_to_where_it_is_told() {
     let events = [event(1, "pods"), event(2, "configmaps"), event(3, "pods")];

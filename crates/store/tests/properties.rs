@@ -1,5 +1,6 @@
-//! What must hold of every voyage: the fold is a function, hash and indexes equal their rebuild, and the past reads as it was.
-mod voyage;
+//! Properties of every log: applying is deterministic, hash and indexes equal their rebuild, and past views are
+//! unchanged.
+mod random_log;
 
 use api::command::{Entry, Outcome};
 use api::object::{Object, Uid};
@@ -39,7 +40,7 @@ fn same(one: &View, other: &View) {
     assert!(one.resources().eq(other.resources()));
 }
 
-/// Every way to find an object gives what a walk over all of them gives.
+/// Each index gives the same result as a scan of all objects.
 fn indexes_equal_rebuild(view: &View) {
     let all = objects(view);
     for resource in ["configmaps", "pods", "deployments.apps", "none"] {
@@ -78,7 +79,7 @@ fn log_of(entries: &[Entry], segment_bytes: u64) -> (MemoryDisk, Log) {
     let disk = MemoryDisk::default();
     let options = Options { segment_bytes, cache_bytes: 0, ..Options::default() };
     let log = Log::open(Arc::new(disk.clone()), options).expect("opens");
-    for frames in voyage::frames(entries).chunks(3) {
+    for frames in random_log::frames(entries).chunks(3) {
         log.append(frames).expect("appends");
         log.flush().expect("flushes");
     }
@@ -89,7 +90,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn apply_twice_is_equal_and_revisions_are_dense(entries in voyage::entries(40)) {
+    fn apply_twice_is_equal_and_revisions_are_dense(entries in random_log::entries(40)) {
         let (state, applied) = fold(&entries);
         let (again, applied_again) = fold(&entries);
         same(&state.view(), &again.view());
@@ -105,7 +106,7 @@ proptest! {
     }
 
     #[test]
-    fn hash_and_indexes_equal_their_rebuild(entries in voyage::entries(40)) {
+    fn hash_and_indexes_equal_their_rebuild(entries in random_log::entries(40)) {
         let mut state = State::default();
         for (index, entry) in (1..).zip(&entries) {
             apply(&mut state, index, entry);
@@ -115,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn difference_of_views_equals_the_events_between(entries in voyage::entries(40), cut in 0..40_usize) {
+    fn difference_of_views_equals_the_events_between(entries in random_log::entries(40), cut in 0..40_usize) {
         let cut = cut.min(entries.len());
         let (before, _) = fold(&entries[..cut]);
         let (after, applied) = fold(&entries);
@@ -132,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn snapshot_then_restore_is_the_identity(entries in voyage::entries(40), more in voyage::entries(10)) {
+    fn snapshot_then_restore_is_the_identity(entries in random_log::entries(40), more in random_log::entries(10)) {
         let (mut state, _) = fold(&entries);
         let mut bytes = Vec::new();
         snapshot::write(&state, ChainHash([3; 16]), &mut bytes).expect("writes");
@@ -140,7 +141,7 @@ proptest! {
         prop_assert_eq!(chain, ChainHash([3; 16]));
         same(&state.view(), &restored.view());
         indexes_equal_rebuild(&restored.view());
-        // What comes after is folded to the same: the outcomes kept for retries are there too.
+        // Later entries give the same result, because the snapshot includes the stored outcomes.
         for (index, entry) in (state.view().index() + 1..).zip(entries.iter().chain(&more)) {
             let entry = Entry { time: Millis(9_000), ..entry.clone() };
             let outcomes: Vec<Outcome> = apply(&mut state, index, &entry).outcomes;
@@ -150,7 +151,7 @@ proptest! {
     }
 
     #[test]
-    fn the_past_reads_as_it_was(entries in voyage::entries(60), based in any::<bool>()) {
+    fn the_past_reads_as_it_was(entries in random_log::entries(60), based in any::<bool>()) {
         let (_disk, log) = log_of(&entries, 4_096);
         let history = History::open(log.reader().clone()).expect("opens");
         let mut state = State::default();
@@ -173,7 +174,7 @@ proptest! {
                 let wanted = views.iter().find(|view| view.revision().0 >= revision).expect("made by some entry");
                 let found = history.view_at(Revision(revision)).expect("reads").expect("is there");
                 prop_assert_eq!((found.revision(), found.hash()), (wanted.revision(), wanted.hash()));
-                let mut walk = history.walk_after(Revision(revision)).expect("reads");
+                let mut walk = history.replay_after(Revision(revision)).expect("reads");
                 let mut told = Vec::new();
                 loop {
                     let (more, _) = walk.events(3).expect("reads");
@@ -195,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn replay_reproduces_state_and_chain(entries in voyage::entries(40)) {
+    fn replay_reproduces_state_and_chain(entries in random_log::entries(40)) {
         let (disk, log) = log_of(&entries, 4_096);
         let (state, applied) = fold(&entries);
         let replayed = replay(&log, None, &mut |_| false).expect("replays");
@@ -213,7 +214,7 @@ proptest! {
     }
 
     #[test]
-    fn folding_from_a_base_equals_folding_all(entries in voyage::entries(40), at in any::<prop::sample::Index>()) {
+    fn folding_from_a_base_equals_folding_all(entries in random_log::entries(40), at in any::<prop::sample::Index>()) {
         let (disk, log) = log_of(&entries, 2_048);
         let all = replay(&log, None, &mut |_| false).expect("replays");
         let at = at.index(entries.len()) as u64 + 1;
@@ -226,7 +227,7 @@ proptest! {
         let everything = Retention { needed_from: u64::MAX, bytes_max: Some(0), since: None };
         let surplus = log.surplus(&Retention { needed_from: at + 1, ..everything });
         let before = log.bytes();
-        let gone = history.retire(&log, &everything).expect("retires");
+        let gone = history.delete_old_segments(&log, &everything).expect("retires");
         prop_assert_eq!(surplus.map_or(0, |(_, bytes)| bytes), before - log.bytes());
         prop_assert_eq!(gone > 0, surplus.is_some());
         let log = store::replay::open(Arc::new(disk)).expect("opens");
@@ -239,7 +240,7 @@ proptest! {
     }
 
     #[test]
-    fn bad_bytes_are_an_error_and_never_a_panic(entries in voyage::entries(6), at in any::<prop::sample::Index>(), bit in 0..8_u8) {
+    fn bad_bytes_are_an_error_and_never_a_panic(entries in random_log::entries(6), at in any::<prop::sample::Index>(), bit in 0..8_u8) {
         let (state, _) = fold(&entries);
         let mut bytes = Vec::new();
         snapshot::write(&state, ChainHash::default(), &mut bytes).expect("writes");
@@ -253,13 +254,13 @@ proptest! {
 #[test]
 fn a_changed_entry_breaks_the_chain_of_replay() {
     let frame =
-        |index, payload: &'static [u8]| Frame { payload: payload.into(), index, ..voyage::frames(&[])[0].clone() };
+        |index, payload: &'static [u8]| Frame { payload: payload.into(), index, ..random_log::frames(&[])[0].clone() };
     let disk = MemoryDisk::default();
     let log = Log::open(Arc::new(disk.clone()), Options::default()).expect("opens");
     log.append(&[frame(0, b"a"), frame(1, b"b")]).expect("appends");
     log.flush().expect("flushes");
     replay(&log, None, &mut |_| false).expect("whole");
-    // Somebody swaps the first entry for another log's, checksums and all.
+    // An attacker replaces the first entry with that of another log, including its checksum.
     let other = MemoryDisk::default();
     let forged = Log::open(Arc::new(other.clone()), Options::default()).expect("opens");
     forged.append(&[frame(0, b"x"), frame(1, b"b")]).expect("appends");
@@ -307,12 +308,12 @@ fn history_goes_no_further_back_than_it_can_and_says_so() {
     let purged = log.reader().last().expect("entries");
     log.purge(purged, None).expect("purges");
     log.flush().expect("flushes");
-    assert_eq!(history.retire(&log, &keep).expect("retires"), 0, "without a base, nothing may go");
+    assert_eq!(history.delete_old_segments(&log, &keep).expect("retires"), 0, "without a base, nothing may go");
     let (middle, _) = fold(&entries[..350]);
     history.save_base(&BaseSnapshot { state: middle, ..BaseSnapshot::default() }).expect("saves");
-    assert!(history.retire(&log, &keep).expect("retires") > 0);
+    assert!(history.delete_old_segments(&log, &keep).expect("retires") > 0);
     assert_eq!(history.view_at(Revision(360)).expect("reads").expect("there").revision(), Revision(360));
     assert_eq!(history.view_at(last).expect("reads").expect("there").hash(), state.view().hash());
-    assert!(matches!(history.view_at(Revision(340)), Err(HistoryError::Before { oldest: Revision(350) })));
-    assert!(matches!(history.walk_after(Revision(10)), Err(HistoryError::Before { oldest: Revision(350) })));
+    assert!(matches!(history.view_at(Revision(340)), Err(HistoryError::NotRetained { oldest: Revision(350) })));
+    assert!(matches!(history.replay_after(Revision(10)), Err(HistoryError::NotRetained { oldest: Revision(350) })));
 }

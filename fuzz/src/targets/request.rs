@@ -39,7 +39,7 @@ pub fn run(bytes: &[u8]) {
 
 fn begin() -> World {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-    let server = ApiServer::new(ServerConfig::new(consensus::Member::alone()));
+    let server = ApiServer::new(ServerConfig::new(consensus::Member::standalone()));
     runtime.block_on(apiserver::bootstrap::bootstrap(&server, 6443)).expect("a cluster is founded");
     World { runtime, server, requests: 0 }
 }

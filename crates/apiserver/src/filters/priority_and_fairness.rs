@@ -39,7 +39,7 @@ impl Flows {
 
     fn of(&self, view: &View) -> Arc<[(FlowSchema, String, String)]> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if !known.part.is_of(view) {
+        if !known.part.is_current(view) {
             *known = Known { part: view.part(&[SCHEMAS, LEVELS]), flows: flows(view).into() };
         }
         known.flows.clone()

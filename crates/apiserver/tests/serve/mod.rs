@@ -21,7 +21,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// A bootstrapped server without sockets.
 pub async fn alone() -> ApiServer {
-    let server = ApiServer::new(ServerConfig::new(consensus::Member::alone()));
+    let server = ApiServer::new(ServerConfig::new(consensus::Member::standalone()));
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
     server
 }
@@ -89,7 +89,7 @@ async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin:
 pub async fn with_pod() -> (ApiServer, Arc<Mutex<Vec<PodStream>>>) {
     let asked = Arc::new(Mutex::new(Vec::new()));
     let nodes: Arc<dyn Nodes> = Arc::new(Echo { asked: asked.clone() });
-    let api = ApiServer::new(ServerConfig { nodes: Some(nodes), ..ServerConfig::new(consensus::Member::alone()) });
+    let api = ApiServer::new(ServerConfig { nodes: Some(nodes), ..ServerConfig::new(consensus::Member::standalone()) });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
     let pod = r#"{"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}"#;
     let pods = "/api/v1/namespaces/default/pods";

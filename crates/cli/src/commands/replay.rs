@@ -46,7 +46,7 @@ pub(crate) fn run(flags: &Replay, output: Output) -> Result<(), Failure> {
 
 /// Whether a `rutter up` or a member runs in `dir`.
 pub(crate) fn in_use(dir: &Path) -> bool {
-    crate::commands::up::lock::is_locked(dir) || matches!(RealDisk::look(&dir.join("log")), Err(DiskError::Locked(_)))
+    crate::commands::up::lock::is_locked(dir) || matches!(RealDisk::open_read_only(&dir.join("log")), Err(DiskError::Locked(_)))
 }
 
 /// Opens a stopped member's log and returns it with its path. In a `rutter up` directory, picks the member with the
@@ -75,7 +75,7 @@ fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
             "give the directory of `rutter up`, such as .rutter, or of a stopped member",
         ));
     }
-    let disk = RealDisk::look(&path).map_err(|error| {
+    let disk = RealDisk::open_read_only(&path).map_err(|error| {
         let next = match error {
             DiskError::Locked(_) => "stop the member first, or give a copy of its directory",
             _ => "check that the directory is readable",
@@ -94,7 +94,7 @@ fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
 
 fn bad(shown: &str, error: &HistoryError) -> Failure {
     let next = match error {
-        HistoryError::Before { .. } => "give that revision or a later one with --from or --to",
+        HistoryError::NotRetained { .. } => "give that revision or a later one with --from or --to",
         _ => "use another member's log, which has the same history",
     };
     Failure::new(format!("{shown}: {error}"), next)
@@ -119,7 +119,7 @@ pub(crate) fn entries(
     let base = oldest_state(&log, &shown)?;
     let oldest = base.state.view().revision();
     if from.is_some_and(|from| from > 1 && from <= oldest.0) {
-        return Err(bad(&shown, &HistoryError::Before { oldest }));
+        return Err(bad(&shown, &HistoryError::NotRetained { oldest }));
     }
     for_each_entry(&log, &base, from, to, each).map_err(|error| bad(&shown, &error))
 }
@@ -134,7 +134,7 @@ pub(crate) fn replay(flags: &Replay, each: &mut dyn FnMut(&Value)) -> Result<Val
     let base = oldest_state(&log, &shown)?;
     let from = base.state.view().revision();
     if flags.to.is_some_and(|to| to < from.0) {
-        return Err(bad(HistoryError::Before { oldest: from }));
+        return Err(bad(HistoryError::NotRetained { oldest: from }));
     }
     let committed = log.committed().map_or(0, |position| position.index);
     if flags.entries {

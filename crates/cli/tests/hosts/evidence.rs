@@ -12,7 +12,7 @@ use store::view::StateHash;
 
 pub(crate) fn collect(processes: &Processes<'_>, record: &Recording, status: &Value) -> Evidence {
     let log = |(number, name): (u16, &str)| {
-        let disk = RealDisk::look(&processes.home(name).join("log")).expect("the member's disk");
+        let disk = RealDisk::open_read_only(&processes.home(name).join("log")).expect("the member's disk");
         let log = store::replay::open(Arc::new(disk)).expect("the member's log");
         MemberLog {
             member: Node(number),

@@ -1,28 +1,28 @@
-//! The mark of a member whose state was found to differ from a majority's: a file beside the log, so that starting it again does
-//! not make it serve again. It is never taken away: what is wrong with such a member is to be looked into, and the member replaced.
+//! A file beside the log that marks a member as diverged, so that it does not serve after a restart. Rutter never
+//! removes the file: an operator must replace the member.
 use store::disk::{Disk, DiskError};
 
-const MARK: &str = "diverged";
+const MARKER: &str = "diverged";
 /// Bytes of the reason that are read back.
 const REASON_BYTES_MAX: usize = 1024;
 
-/// Sets the mark; it is durable when this returns.
-pub(crate) fn set(disk: &dyn Disk, why: &str) -> Result<(), DiskError> {
-    match disk.create(MARK) {
-        // The first reason stands.
+/// Writes the marker durably.
+pub(crate) fn write(disk: &dyn Disk, error: &str) -> Result<(), DiskError> {
+    match disk.create(MARKER) {
+        // Keep the first reason.
         Err(DiskError::Exists(_)) => Ok(()),
         Err(error) => Err(error),
         Ok(()) => {
-            disk.append(MARK, why.as_bytes())?;
-            disk.sync(MARK)
+            disk.append(MARKER, error.as_bytes())?;
+            disk.sync(MARKER)
         }
     }
 }
 
-/// Why the member must not serve, if it must not.
-pub(crate) fn found(disk: &dyn Disk) -> Result<Option<String>, DiskError> {
-    match disk.read_at(MARK, 0, REASON_BYTES_MAX) {
-        Ok(why) => Ok(Some(String::from_utf8_lossy(&why).trim().to_owned())),
+/// Returns the reason in the marker, or `None` if there is no marker.
+pub(crate) fn read(disk: &dyn Disk) -> Result<Option<String>, DiskError> {
+    match disk.read_at(MARKER, 0, REASON_BYTES_MAX) {
+        Ok(error) => Ok(Some(String::from_utf8_lossy(&error).trim().to_owned())),
         Err(DiskError::Missing(_)) => Ok(None),
         Err(error) => Err(error),
     }

@@ -1,4 +1,4 @@
-//! State hashes by log index, kept for a while so that members can compare them. It compares and tells; it decides nothing.
+//! Keeps the recent state hashes by log index, so that members can compare them.
 use crate::limits::HASHES_KEPT;
 use api::revision::Revision;
 use std::collections::{BTreeMap, VecDeque};
@@ -6,14 +6,14 @@ use store::view::StateHash;
 
 /// The hashes of the newest entries.
 #[derive(Default)]
-pub(crate) struct Hashes {
+pub(crate) struct StateHashes {
     own: VecDeque<(u64, Revision, StateHash)>,
-    /// What a majority has at indexes that this member has not reached yet.
+    /// The majority's hashes at indexes that this member has not reached yet.
     expected: BTreeMap<u64, StateHash>,
 }
 
-impl Hashes {
-    /// Notes the revision and the hash at `index`; an error is what the majority has there instead.
+impl StateHashes {
+    /// Records the revision and the hash at `index`. If the majority has another hash there, returns that as the error.
     pub(crate) fn note(&mut self, index: u64, revision: Revision, hash: StateHash) -> Result<(), StateHash> {
         self.own.push_back((index, revision, hash));
         if self.own.len() > HASHES_KEPT {
@@ -44,7 +44,7 @@ impl Hashes {
         self.own.back().map(|(index, _, hash)| (*index, *hash))
     }
 
-    /// A majority has `hash` at `index`; an error is what this member has there instead.
+    /// Records that a majority has `hash` at `index`. If this member has another hash there, returns that as the error.
     pub(crate) fn expect(&mut self, index: u64, hash: StateHash) -> Result<(), StateHash> {
         match self.at(index) {
             Some(own) if own == hash => Ok(()),
@@ -61,7 +61,7 @@ impl Hashes {
         }
     }
 
-    /// The state was replaced as a whole.
+    /// Forgets this member's hashes, after a snapshot replaced its state.
     pub(crate) fn clear(&mut self) {
         self.own.clear();
     }
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_difference_is_noticed_before_and_after_it_is_reached() {
-        let mut hashes = Hashes::default();
+        let mut hashes = StateHashes::default();
         assert_eq!(hashes.note(1, Revision(1), StateHash(10)), Ok(()));
         assert_eq!(hashes.expect(1, StateHash(10)), Ok(()));
         assert_eq!(hashes.expect(1, StateHash(11)), Err(StateHash(10)));

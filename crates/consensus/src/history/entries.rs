@@ -1,4 +1,4 @@
-//! The log as people read it: line by line, as far back as it is retained. It changes nothing.
+//! Decodes retained log entries for display.
 use crate::limits::{LOG_LINES_MAX, READ_BYTES_MAX};
 use crate::raft::entry::entry_of;
 use crate::raft::types::{MemberInfo, Payload};
@@ -8,7 +8,7 @@ use store::log::error::LogError;
 use store::log::frame::{ChainHash, Frame};
 use store::log::reader::Reader;
 
-/// One entry of the log, for people.
+/// One decoded entry of the log.
 #[derive(Clone, Debug)]
 pub struct LogLine {
     pub index: u64,
@@ -24,7 +24,7 @@ pub enum Logged {
     Blank,
     Membership(Vec<MemberInfo>),
     Entry(Entry),
-    /// It cannot be read.
+    /// The entry cannot be decoded.
     Damaged(String),
 }
 
@@ -45,11 +45,11 @@ pub(crate) fn lines(reader: &Reader, from: u64, to: u64) -> Result<Vec<LogLine>,
 fn line(frame: Frame, chain: ChainHash) -> LogLine {
     let (index, term) = (frame.index, frame.term);
     let what = match entry_of(frame).map(|entry| entry.payload) {
-        Err(why) => Logged::Damaged(why.to_string()),
+        Err(error) => Logged::Damaged(error.to_string()),
         Ok(Payload::Blank) => Logged::Blank,
         Ok(Payload::Membership(members)) => Logged::Membership(members.nodes().map(|(_, info)| info.clone()).collect()),
         Ok(Payload::Normal(bytes)) => {
-            record::decode(&bytes.bytes).map_or_else(|why| Logged::Damaged(why.to_string()), Logged::Entry)
+            record::decode(&bytes.bytes).map_or_else(|error| Logged::Damaged(error.to_string()), Logged::Entry)
         }
     };
     LogLine { index, term, chain, what }

@@ -1,4 +1,4 @@
-//! One member without others: the fold over a log in memory. What it says has happened is gone with the process.
+//! A member without peers or Raft, for tests. It keeps its log in memory.
 use crate::history::entries::{LogLine, lines};
 use crate::read_index::Unavailable;
 use crate::state::MemberState;
@@ -21,7 +21,7 @@ pub(crate) struct StandaloneMember {
 
 impl Default for StandaloneMember {
     fn default() -> Self {
-        // A disk in memory never fails; a member alone can do without its past.
+        // The in-memory disk never fails, and a standalone member also works without history.
         Self { state: Mutex::default(), log: Log::open(Arc::new(MemoryDisk::default()), Options::default()).ok() }
     }
 }
@@ -31,40 +31,40 @@ impl StandaloneMember {
         History::open(self.log.as_ref()?.reader().clone()).ok()
     }
 
-    pub(crate) fn submit(&self, room: &MemberState, command: Command) -> Result<Outcome, SubmitError> {
-        let unknown = |why: &dyn std::fmt::Display| SubmitError::Unknown(why.to_string());
+    pub(crate) fn submit(&self, shared: &MemberState, command: Command) -> Result<Outcome, SubmitError> {
+        let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let time = Millis(rt::wall()).max(state.view().time());
         let entry = Entry { time, epoch: 1, commands: vec![command] };
         let index = self.log.as_ref().map_or(state.view().index() + 1, |log| log.reader().next());
         if let Some(log) = &self.log {
-            let payload = record::encode(&entry).map_err(|why| SubmitError::TooLarge(why.to_string()))?;
+            let payload = record::encode(&entry).map_err(|error| SubmitError::TooLarge(error.to_string()))?;
             let frame = |index, kind, payload| Frame { index, term: 1, leader: 0, time, kind, flags: 0, payload };
             if index == 0 {
-                log.append(&[frame(0, Kind::Blank, bytes::Bytes::new())]).map_err(|why| unknown(&why))?;
+                log.append(&[frame(0, Kind::Blank, bytes::Bytes::new())]).map_err(|error| unknown(&error))?;
             }
             let place = index.max(1);
             log.append(&[frame(place, Kind::Normal, payload)])
                 .and_then(|()| log.flush())
-                .map_err(|why| unknown(&why))?;
+                .map_err(|error| unknown(&error))?;
         }
         let mut applied = apply(&mut state, index.max(1), &entry);
-        if let Some(history) = room.history() {
+        if let Some(history) = shared.history() {
             history.note(&state, &applied.events);
         }
         let view = state.view();
         let (index, revision) = (view.index(), view.revision());
-        room.published.publish(view);
-        room.hub.publish(&applied.events, revision);
-        room.applied.raise(index);
-        room.revision.raise(revision.0);
+        shared.published.publish(view);
+        shared.hub.publish(&applied.events, revision);
+        shared.applied.raise(index);
+        shared.revision.raise(revision.0);
         applied.outcomes.pop().ok_or_else(|| unknown(&"no outcome"))
     }
 
     pub(crate) fn log(&self, from: u64, to: u64) -> Result<Vec<LogLine>, Unavailable> {
         self.log.as_ref().map_or_else(
             || Ok(Vec::new()),
-            |log| lines(log.reader(), from, to).map_err(|why| Unavailable(why.to_string())),
+            |log| lines(log.reader(), from, to).map_err(|error| Unavailable(error.to_string())),
         )
     }
 }

@@ -1,16 +1,16 @@
-//! Raft's log and vote over the store's one ordered stream. It appends to the store's log and leaves the flush to the
-//! writer, and never waits for a disk itself, save for a vote: a vote given must be a vote kept.
-mod flush;
+//! Implements openraft's log storage over the store's log. Appends return at once, and `flush` makes them durable in
+//! the background.
 
 use crate::config::Tuning;
 use crate::limits::{APPEND_BYTES_MAX, READ_BYTES_MAX};
 use crate::raft::entry::entry_of;
+use crate::raft::flush;
+use crate::raft::flush::{FlushQueue, FlushWaiter, wait};
 use crate::raft::state_machine::SnapshotStore;
 use crate::raft::types::{Entry, LogId, Payload, Types, Vote, log_id, term_of};
-use crate::rpc::codec::{vote_bytes, vote_of};
+use crate::raft::vote;
 use crate::state::{Health, MemberState};
 use api::injected_bugs::Bug;
-use flush::{Queue, Waiting, wait};
 use futures::Stream;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -20,42 +20,46 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use store::log::error::LogError;
 use store::log::frame::{Frame, Kind, Position};
-use tokio::sync::oneshot;
 
-/// The log, shared by openraft's core, its readers and the writer.
+/// Raft's log and vote. openraft's core and its log readers share this handle.
 #[derive(Clone)]
-pub(crate) struct Log {
+pub(crate) struct LogStorage {
     inner: store::log::Log,
-    /// Knows the hash of the log where a snapshot jumped ahead of it.
-    shelf: SnapshotStore,
-    queue: Arc<Closing>,
+    /// Supplies the log's hash when an installed snapshot is ahead of the log.
+    snapshots: SnapshotStore,
+    queue: Arc<FlushQueueGuard>,
     tuning: Tuning,
-    /// Is told of what cannot be read.
-    room: Arc<MemberState>,
+    /// Receives read errors, which make the member unhealthy.
+    shared: Arc<MemberState>,
 }
 
-/// Closes the queue with the last handle, which ends the writer.
-struct Closing(Arc<Queue>);
+/// Closes the flush queue when the last handle is dropped, which ends the flush thread.
+struct FlushQueueGuard(Arc<FlushQueue>);
 
-impl Drop for Closing {
+impl Drop for FlushQueueGuard {
     fn drop(&mut self) {
         self.0.close();
     }
 }
 
-impl Log {
-    /// Takes the log over and starts its writer. The room is told once if the disk fails, and of what cannot be read.
-    pub(crate) fn new(inner: store::log::Log, shelf: SnapshotStore, tuning: Tuning, room: Arc<MemberState>) -> Self {
+impl LogStorage {
+    /// Takes ownership of the log and starts its flush thread. A disk failure marks the member as unhealthy.
+    pub(crate) fn new(
+        inner: store::log::Log,
+        snapshots: SnapshotStore,
+        tuning: Tuning,
+        shared: Arc<MemberState>,
+    ) -> Self {
         let broken = {
-            let room = room.clone();
-            move |why: &str| room.fall_ill(Health::Disk(why.to_owned()))
+            let shared = shared.clone();
+            move |error: &str| shared.mark_unhealthy(Health::Disk(error.to_owned()))
         };
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(FlushQueue::default());
         rt::spawn_thread("log", flush::run(queue.clone(), inner.clone(), Box::new(broken)));
-        Self { inner, shelf, queue: Arc::new(Closing(queue)), tuning, room }
+        Self { inner, snapshots, queue: Arc::new(FlushQueueGuard(queue)), tuning, shared }
     }
 
-    /// Its last entry, or what stands for it.
+    /// Returns the id of the last entry, or of the snapshot that replaced it.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.inner.reader().last().and_then(id_of)
     }
@@ -68,24 +72,24 @@ impl Log {
         &self.inner
     }
 
-    /// Entries from `start` that Raft may still see: at least one if there is one, and no more than about `bytes_max`.
+    /// Reads unpurged entries from `start`: about `bytes_max` bytes at most, but at least one entry if any exists.
     pub(crate) fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let start = start.max(self.inner.purged().map_or(0, |purged| purged.index + 1));
         let found = self.inner.reader().entries(start, end, bytes_max);
-        let found = found.inspect_err(|why| self.room.met(why)).map_err(failed)?;
+        let found = found.inspect_err(|error| self.shared.check_damage(error)).map_err(io_error)?;
         found.into_iter().map(|(frame, _)| entry_of(frame)).collect()
     }
 }
 
-fn failed(why: LogError) -> io::Error {
-    io::Error::other(why)
+fn io_error(error: LogError) -> io::Error {
+    io::Error::other(error)
 }
 
-/// The leader of a place where no entry ever was: before the first entry of a log that does not begin at 0.
-const NOBODY: u64 = u64::MAX;
+/// Marks the position before the first entry of a log that does not begin at index 0.
+const NO_LEADER: u64 = u64::MAX;
 
 fn id_of(position: Position) -> Option<LogId> {
-    (position.leader != NOBODY).then(|| log_id(position.term, position.index))
+    (position.leader != NO_LEADER).then(|| log_id(position.term, position.index))
 }
 
 fn position_of(id: LogId) -> Position {
@@ -97,7 +101,7 @@ fn frame_of(entry: Entry) -> Frame {
         Payload::Normal(record) => (Kind::Normal, record.time, record.bytes),
         Payload::Blank => (Kind::Blank, api::revision::Millis(0), bytes::Bytes::new()),
         Payload::Membership(_) => {
-            let (_, time, bytes) = crate::rpc::codec::payload_bytes(&entry.payload);
+            let (_, time, bytes) = crate::rpc::codec::encode_payload(&entry.payload);
             (Kind::Membership, time, bytes)
         }
     };
@@ -119,7 +123,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (start, end)
 }
 
-impl RaftLogReader<Types> for Log {
+impl RaftLogReader<Types> for LogStorage {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
@@ -135,18 +139,14 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        let bytes = self.inner.vote();
-        if bytes.is_empty() {
-            return Ok(None);
-        }
-        vote_of(bytes.into()).map(Some).map_err(io::Error::other)
+        vote::load(&self.inner)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         self.read(start, end, APPEND_BYTES_MAX)
     }
 
-    /// A part at a time: after a restart this is the whole log since the checkpoint.
+    /// Reads in batches, because after a restart the range is the whole log since the checkpoint.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -157,7 +157,7 @@ impl RaftLogReader<Types> for Log {
             if part.len() == 0 && start < end {
                 match log.read(start, end, READ_BYTES_MAX) {
                     Ok(entries) => part = entries.into_iter(),
-                    Err(why) => return Some((Err(why), (log, end, part))),
+                    Err(error) => return Some((Err(error), (log, end, part))),
                 }
             }
             let entry = part.next()?;
@@ -167,7 +167,7 @@ impl RaftLogReader<Types> for Log {
     }
 }
 
-impl RaftLogStorage<Types> for Log {
+impl RaftLogStorage<Types> for LogStorage {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
@@ -183,15 +183,12 @@ impl RaftLogStorage<Types> for Log {
         if self.tuning.injected(Bug::ForgetsVotes) {
             return Ok(());
         }
-        self.inner.save_vote(&vote_bytes(vote)).map_err(failed)?;
-        let (sender, receiver) = oneshot::channel();
-        wait(&self.queue.0, Waiting::Caller(sender));
-        receiver.await.map_err(|_| io::Error::other("the log's writer has stopped"))?
+        vote::save(&self.inner, &self.queue.0, vote).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // It rides along with the next flush: an older one only means that more is applied again.
-        self.inner.save_committed(committed.map(position_of)).map_err(failed)
+        // The next flush writes it. If it is lost, the member only learns the commit index again.
+        self.inner.save_committed(committed.map(position_of)).map_err(io_error)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
@@ -208,31 +205,31 @@ impl RaftLogStorage<Types> for Log {
             && first.index > 0
             && self.inner.reader().last().is_none()
         {
-            // The store's log begins at 0 unless it is told otherwise.
-            let before = Position { index: first.index - 1, term: 0, leader: NOBODY };
-            self.inner.purge(before, None).map_err(failed)?;
+            // The store's log begins at index 0 unless a purge moves its start.
+            let before = Position { index: first.index - 1, term: 0, leader: NO_LEADER };
+            self.inner.purge(before, None).map_err(io_error)?;
         }
-        self.inner.append(&frames).map_err(failed)?;
+        self.inner.append(&frames).map_err(io_error)?;
         if self.tuning.injected(Bug::AcknowledgesBeforeFlush) {
             callback.io_completed(Ok(()));
-            wait(&self.queue.0, Waiting::Nobody);
+            wait(&self.queue.0, FlushWaiter::NoCaller);
         } else {
-            wait(&self.queue.0, Waiting::Append(callback));
+            wait(&self.queue.0, FlushWaiter::Append(callback));
         }
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        // What lies beyond the end leaves nothing to cut.
+        // There are no entries after `last`.
         if last.is_some_and(|last| last.index >= self.inner.reader().next()) {
             return Ok(());
         }
-        // In order with the appends that follow: whoever finds those on the disk finds this too.
-        self.inner.truncate_after(last.map(|last| last.index)).map_err(failed)
+        // No flush is needed: the truncation reaches the disk before any append that follows it.
+        self.inner.truncate_after(last.map(|last| last.index)).map_err(io_error)
     }
 
     async fn purge(&mut self, until: LogId) -> Result<(), io::Error> {
-        self.inner.purge(position_of(until), self.shelf.chain_at(until.index)).map_err(failed)
+        self.inner.purge(position_of(until), self.snapshots.chain_at(until.index)).map_err(io_error)
     }
 }
 

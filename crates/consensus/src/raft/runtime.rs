@@ -1,5 +1,4 @@
-//! openraft's runtime over `rt`: the simulator owns every task, timer, instant and random number of it.
-//! It starts no thread of its own and picks nothing by chance.
+//! Implements openraft's runtime over `rt`, so that the simulator controls all its tasks, timers and random numbers.
 mod channel;
 mod watch;
 
@@ -15,7 +14,7 @@ use std::time::Duration;
 
 pub(crate) use watch::{Receiver as WatchReceiver, Sender as WatchSender, channel as watch_channel};
 
-/// The runtime that openraft is given. The value itself only serves openraft's suite.
+/// openraft's runtime type. Only openraft's test suite creates a value of it.
 pub(crate) struct Runtime(tokio::runtime::Runtime);
 
 impl fmt::Debug for Runtime {
@@ -70,9 +69,9 @@ impl openraft_rt::Instant for Instant {
 
 /// A task ended without a result.
 #[derive(Debug)]
-pub(crate) struct Gone;
+pub(crate) struct JoinError;
 
-impl fmt::Display for Gone {
+impl fmt::Display for JoinError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the task panicked or was stopped")
     }
@@ -82,15 +81,15 @@ impl fmt::Display for Gone {
 pub(crate) struct JoinHandle<T>(rt::JoinHandle<T>);
 
 impl<T> Future for JoinHandle<T> {
-    type Output = Result<T, Gone>;
+    type Output = Result<T, JoinError>;
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(context).map_err(|_| Gone)
+        Pin::new(&mut self.0).poll(context).map_err(|_| JoinError)
     }
 }
 
 type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A future with a time limit; the future is asked first.
+/// A future with a timeout. The future is polled before the timer.
 pub(crate) struct Timeout<T> {
     future: Pin<Box<T>>,
     sleep: Sleep,
@@ -116,7 +115,7 @@ impl<T: Future> Future for Timeout<T> {
     }
 }
 
-/// Random numbers of the node whose task asks.
+/// Random numbers from `rt`.
 pub(crate) struct Random;
 
 impl rand::TryRng for Random {
@@ -139,7 +138,7 @@ impl rand::TryRng for Random {
 }
 
 impl AsyncRuntime for Runtime {
-    type JoinError = Gone;
+    type JoinError = JoinError;
     type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
     type Sleep = Sleep;
     type Instant = Instant;
@@ -147,7 +146,7 @@ impl AsyncRuntime for Runtime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
     type ThreadLocalRng = Random;
     type Mpsc = channel::Mpsc;
-    type Watch = watch::Watch;
+    type Watch = watch::WatchChannel;
     type Oneshot = channel::Oneshot;
     type Mutex<T: OptionalSend + 'static> = channel::Mutex<T>;
 
@@ -185,7 +184,7 @@ impl AsyncRuntime for Runtime {
 
     fn new(threads: usize) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads.max(1)).enable_all().build();
-        Self(runtime.expect("the system gives a runtime its threads"))
+        Self(runtime.expect("the system can start the runtime's threads"))
     }
 
     fn block_on<F, T>(&mut self, future: F) -> T
@@ -195,7 +194,7 @@ impl AsyncRuntime for Runtime {
         self.0.block_on(future)
     }
 
-    /// In place: a thread would have an order of its own. Nothing here blocks for long.
+    /// Runs the work inline, because a thread would not be deterministic. openraft's work here is short.
     fn spawn_blocking<F, T>(work: F) -> impl Future<Output = Result<T, io::Error>> + Send
     where
         F: FnOnce() -> T + Send + 'static,

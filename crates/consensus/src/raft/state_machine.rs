@@ -1,15 +1,14 @@
-//! Committed entries into the fold, and what came of them to the view, the watchers and the callers. It asks nobody: the
-//! same entries give the same state on every member. The only files it touches are its checkpoints.
+//! Implements openraft's state machine. It applies committed entries to the state, then publishes the new view, the
+//! watch events and the outcomes. The same entries produce the same state on every member.
 use crate::config::Tuning;
-use crate::limits::RUN_ENTRIES_MAX;
+use crate::limits::APPLY_BATCH_ENTRIES_MAX;
 use crate::raft::types::{Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of};
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::checkpoint::Checkpoints;
-use crate::snapshot::rebuild::{keep, rebuild};
+use crate::snapshot::rebuild::{rebuild, save_base};
 use crate::state::{Health, MemberState};
 use api::command::{CommandId, Outcome};
 use api::injected_bugs::Bug;
-use api::record;
 use api::watch_event::WatchEvent;
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::OptionalSend;
@@ -19,21 +18,21 @@ use openraft_rt::WatchSender as _;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use store::apply::{apply, outcome, skip};
+use store::apply::{apply_entry, outcome};
 use store::history::History;
 use store::log::frame::ChainHash;
 use store::state::State;
 
-/// Raft over this machine.
+/// openraft's handle, with this state machine.
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
 /// The state machine of one member.
 pub(crate) struct StateMachine {
-    room: Arc<MemberState>,
+    shared: Arc<MemberState>,
     state: State,
     applied: Option<LogId>,
     membership: StoredMembership,
-    shelf: SnapshotStore,
+    snapshots: SnapshotStore,
 }
 
 /// The newest checkpoint, in memory and on the disk.
@@ -44,18 +43,18 @@ pub(crate) struct SnapshotStore {
     history: History,
     tuning: Tuning,
     newest: Arc<Mutex<Option<StateSnapshot>>>,
-    /// Somebody asked for a checkpoint now.
-    asked: Arc<AtomicBool>,
+    /// A checkpoint was requested.
+    checkpoint_requested: Arc<AtomicBool>,
 }
 
 impl SnapshotStore {
     pub(crate) fn new(checkpoints: Checkpoints, log: store::log::Log, history: History, tuning: Tuning) -> Self {
-        Self { checkpoints, log, history, tuning, newest: Arc::default(), asked: Arc::default() }
+        Self { checkpoints, log, history, tuning, newest: Arc::default(), checkpoint_requested: Arc::default() }
     }
 
-    /// The next time that Raft asks whether a checkpoint is due, it is.
-    pub(crate) fn ask(&self) {
-        self.asked.store(true, Ordering::SeqCst);
+    /// Makes a checkpoint due the next time that Raft checks.
+    pub(crate) fn request_checkpoint(&self) {
+        self.checkpoint_requested.store(true, Ordering::SeqCst);
     }
 
     pub(crate) fn newest(&self) -> Option<StateSnapshot> {
@@ -63,20 +62,22 @@ impl SnapshotStore {
     }
 
     fn index(&self) -> u64 {
-        self.newest().and_then(|parcel| parcel.meta.last_log_id).map_or(0, |last| last.index)
+        self.newest().and_then(|snapshot| snapshot.meta.last_log_id).map_or(0, |last| last.index)
     }
 
-    /// The hash of the log at the newest checkpoint, if that is at `index`: for a log that goes on behind it.
+    /// Returns the log's hash at `index` if the newest checkpoint is there. The log continues from this hash after a
+    /// snapshot was installed.
     pub(crate) fn chain_at(&self, index: u64) -> Option<ChainHash> {
-        self.newest().filter(|parcel| parcel.state.view().index() == index).map(|parcel| parcel.chain)
+        self.newest().filter(|snapshot| snapshot.state.view().index() == index).map(|snapshot| snapshot.chain)
     }
 
-    /// Keeps a checkpoint of what the log holds. If that fails, the member goes on: a restart takes an older one, or the log.
-    async fn put(&self, parcel: StateSnapshot) {
-        // Saved first: what is the newest here Raft lets go of, and then a restart is long without it.
-        let saving = self.checkpoints.clone().save(parcel.clone()).map(|saved| {
-            if let Err(why) = saved {
-                tracing::warn!(%why, "no checkpoint could be written: a restart will fold more of the log, nothing is lost");
+    /// Saves a checkpoint. A failure does not stop the member, because a restart can use an older checkpoint or the
+    /// log.
+    async fn save(&self, snapshot: StateSnapshot) {
+        // Save first: Raft purges the entries that `newest` covers, and a restart without the checkpoint would be slow.
+        let saving = self.checkpoints.clone().save(snapshot.clone()).map(|saved| {
+            if let Err(error) = saved {
+                tracing::warn!(%error, "writing a checkpoint failed; no data is lost, but the next restart will take longer");
             }
         });
         if self.tuning.injected(Bug::TrustsUnfinishedCheckpoints) {
@@ -84,28 +85,28 @@ impl SnapshotStore {
         } else {
             saving.await;
         }
-        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(parcel);
+        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(snapshot);
     }
 
-    /// Keeps a state that the log does not lead to, beside the log: here alone can it be had after a restart.
-    async fn arrived(&self, parcel: StateSnapshot) -> io::Result<()> {
-        let (history, log, base) = (self.history.clone(), self.log.clone(), parcel.clone());
+    /// Saves a snapshot from the leader as a base snapshot, because the local log cannot rebuild it.
+    async fn save_received(&self, snapshot: StateSnapshot) -> io::Result<()> {
+        let (history, log, base) = (self.history.clone(), self.log.clone(), snapshot.clone());
         let saving = async move {
-            let saved = rt::blocking("base", move || keep(&history, &base)).await;
-            rt::sleep(log.owed()).await;
-            saved.map_err(|_| io::Error::other("the state that arrived was not written to its end"))?
+            let saved = rt::blocking("base", move || save_base(&history, &base)).await;
+            rt::sleep(log.simulated_latency()).await;
+            saved.map_err(|_| io::Error::other("the task that saves the received snapshot was stopped"))?
         };
         if self.tuning.injected(Bug::TrustsUnfinishedCheckpoints) {
             rt::spawn("unfinished checkpoint", saving.map(drop));
         } else {
             saving.await?;
         }
-        self.put(parcel).await;
+        self.save(snapshot).await;
         Ok(())
     }
 }
 
-/// What became known while a run of entries was folded, told once the view of all of them is published.
+/// The results of a batch of applied entries. They are delivered after the view is published.
 #[derive(Default)]
 struct AppliedBatch {
     events: Vec<Arc<WatchEvent>>,
@@ -115,139 +116,136 @@ struct AppliedBatch {
 }
 
 impl StateMachine {
-    /// The machine as the newest checkpoint left it.
+    /// Restores the state machine from the newest checkpoint.
     ///
     /// # Errors
     /// If the disk cannot be read.
-    pub(crate) fn open(room: Arc<MemberState>, shelf: SnapshotStore) -> io::Result<Self> {
-        let newest = shelf.checkpoints.newest();
-        let newest =
-            newest.inspect_err(|why| tracing::warn!(%why, "there is no checkpoint to begin from")).ok().flatten();
-        let newest = rebuild(&shelf.log, &shelf.history, newest.as_ref())?.or(newest);
+    pub(crate) fn open(shared: Arc<MemberState>, snapshots: SnapshotStore) -> io::Result<Self> {
+        let newest = snapshots.checkpoints.newest();
+        let newest = newest
+            .inspect_err(
+                |error| tracing::warn!(%error, "reading the checkpoint failed; rebuilding the state from the log"),
+            )
+            .ok()
+            .flatten();
+        let newest = rebuild(&snapshots.log, &snapshots.history, newest.as_ref())?.or(newest);
         let mut machine =
-            Self { room, state: State::default(), applied: None, membership: StoredMembership::default(), shelf };
-        if let Some(parcel) = newest {
-            machine.take(&parcel);
-            *machine.shelf.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(parcel);
+            Self { shared, state: State::default(), applied: None, membership: StoredMembership::default(), snapshots };
+        if let Some(snapshot) = newest {
+            machine.restore(&snapshot);
+            *machine.snapshots.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(snapshot);
             machine.publish(&mut AppliedBatch::default());
         }
         Ok(machine)
     }
 
-    fn take(&mut self, parcel: &StateSnapshot) {
-        let members = parcel.meta.last_membership.nodes().map(|(id, _)| *id).collect();
-        self.room.note_members(parcel.highest_member, members);
-        self.state = parcel.state.clone();
-        self.applied = parcel.meta.last_log_id;
-        self.membership = parcel.meta.last_membership.clone();
-        self.room.hashes.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        self.room.hub.skip_to(self.state.view().revision());
-        if let Some(history) = self.room.history() {
+    fn restore(&mut self, snapshot: &StateSnapshot) {
+        let members = snapshot.meta.last_membership.nodes().map(|(id, _)| *id).collect();
+        self.shared.set_members(snapshot.highest_member, members);
+        self.state = snapshot.state.clone();
+        self.applied = snapshot.meta.last_log_id;
+        self.membership = snapshot.meta.last_membership.clone();
+        self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.shared.hub.skip_to(self.state.view().revision());
+        if let Some(history) = self.shared.history() {
             history.forget();
         }
         self.note(&[]);
         if let Some(last) = self.applied {
-            // A member that differs falls ill; the caller's work is harmless then.
+            // A mismatch marks the member as unhealthy, so the caller need not handle it.
             let _ = self.compare(last.index);
         }
     }
 
-    /// Notes revision and hash at `index`, where the state stands; an error if a majority has another hash there.
+    /// Records the current revision and hash under `index`. Fails if a majority has another hash there.
     fn compare(&self, index: u64) -> Result<(), io::Error> {
         let (revision, hash) = (self.state.view().revision(), self.state.view().hash());
-        let noted = self.room.hashes.lock().unwrap_or_else(PoisonError::into_inner).note(index, revision, hash);
+        let noted = self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).note(index, revision, hash);
         noted.map_err(|theirs| self.diverged(index, &format!("{hash} here, {theirs} on a majority")))
     }
 
     fn note(&self, events: &[Arc<WatchEvent>]) {
-        if let Some(history) = self.room.history() {
+        if let Some(history) = self.shared.history() {
             history.note(&self.state, events);
         }
     }
 
-    fn fold(&mut self, entry: Entry, news: &mut AppliedBatch) -> Result<(), io::Error> {
+    fn apply_committed(&mut self, entry: Entry, batch: &mut AppliedBatch) -> Result<(), io::Error> {
         let id = entry.log_id();
-        match &entry.payload {
-            Payload::Blank => {
-                skip(&mut self.state, id.index);
-                self.note(&[]);
-            }
+        let record = match entry.payload {
+            Payload::Blank => None,
             Payload::Membership(membership) => {
-                skip(&mut self.state, id.index);
-                self.note(&[]);
-                self.room.note_members(0, membership.nodes().map(|(id, _)| *id).collect());
-                self.membership = StoredMembership::new(Some(id), membership.clone());
+                self.shared.set_members(0, membership.nodes().map(|(id, _)| *id).collect());
+                self.membership = StoredMembership::new(Some(id), membership);
+                None
             }
-            Payload::Normal(bytes) => {
-                let mut record = record::decode(&bytes.bytes).map_err(|why| {
-                    let why = format!("entry {} of the log cannot be read: {why}", id.index);
-                    self.room.fall_ill(Health::Disk(why.clone()));
-                    io::Error::new(io::ErrorKind::InvalidData, why)
-                })?;
-                let ids: Vec<_> = record.commands.iter().map(|command| command.id).collect();
-                if self.shelf.tuning.injected(Bug::FoldsTwice) {
-                    record.commands.iter_mut().for_each(|command| command.id.0 ^= u128::from(id.index));
-                }
-                let done = apply(&mut self.state, id.index, &record);
-                self.note(&done.events);
-                news.events.extend(done.events);
-                if !self.room.desk.is_empty() {
-                    news.outcomes.extend(ids.into_iter().zip(done.outcomes));
-                }
-            }
+            Payload::Normal(record) => Some(record.bytes),
+        };
+        let (commands, applied) = apply_entry(&mut self.state, id.index, record.as_deref()).map_err(|error| {
+            let error = format!("entry {} of the log cannot be read: {error}", id.index);
+            self.shared.mark_unhealthy(Health::Disk(error.clone()));
+            io::Error::new(io::ErrorKind::InvalidData, error)
+        })?;
+        if self.snapshots.tuning.injected(Bug::FoldsTwice) {
+            self.state.forget_outcomes();
+        }
+        self.note(&applied.events);
+        batch.events.extend(applied.events);
+        if !self.shared.pending.is_empty() {
+            batch.outcomes.extend(commands.iter().map(|command| command.id).zip(applied.outcomes));
         }
         self.applied = Some(id);
-        news.entries += 1;
+        batch.entries += 1;
         self.compare(id.index)
     }
 
-    fn diverged(&self, index: u64, why: &str) -> io::Error {
-        self.room.fall_ill(Health::Diverged { index, why: why.to_owned() });
-        io::Error::other(format!("the state at log index {index} differs: {why}"))
+    fn diverged(&self, index: u64, error: &str) -> io::Error {
+        self.shared.mark_unhealthy(Health::Diverged { index, reason: error.to_owned() });
+        io::Error::other(format!("the state at log index {index} differs: {error}"))
     }
 
-    /// View first, then watchers, then those who wait for an index, then callers: whoever is told can see it.
-    fn publish(&self, news: &mut AppliedBatch) {
-        let news = std::mem::take(news);
+    /// Publishes the view first, so that every watcher, reader and caller who is woken afterwards can see the change.
+    fn publish(&self, batch: &mut AppliedBatch) {
+        let batch = std::mem::take(batch);
         let Some(applied) = self.applied else { return };
         let view = self.state.view();
         let revision = view.revision();
-        self.room.published.publish(view);
-        if !news.events.is_empty() {
-            self.room.hub.publish(&news.events, revision);
+        self.shared.published.publish(view);
+        if !batch.events.is_empty() {
+            self.shared.hub.publish(&batch.events, revision);
         }
-        self.room.applied.raise(applied.index);
-        self.room.revision.raise(revision.0);
-        self.room.applied_term.send_if_modified(|term| {
+        self.shared.applied.raise(applied.index);
+        self.shared.revision.raise(revision.0);
+        self.shared.applied_term.send_if_modified(|term| {
             let grown = *term < term_of(&applied);
             *term = term_of(&applied);
             grown
         });
-        for (id, outcome) in news.outcomes {
-            self.room.desk.tell(id, outcome);
+        for (id, outcome) in batch.outcomes {
+            self.shared.pending.complete(id, outcome);
         }
-        news.responders.into_iter().for_each(|responder| responder.send(()));
+        batch.responders.into_iter().for_each(|responder| responder.send(()));
     }
 
-    fn builder(&self) -> Builder {
+    fn builder(&self) -> SnapshotBuilder {
         let index = self.state.view().index();
-        // The entry that was just folded is in the log, so its chain is; a log that cannot be read shows so elsewhere.
-        let chain = self.shelf.log.reader().chain_at(index).ok().flatten().unwrap_or_default();
+        // The last applied entry is in the log. If the log cannot be read, other code reports that.
+        let chain = self.snapshots.log.reader().chain_at(index).ok().flatten().unwrap_or_default();
         let more = |id: LogId| log_id(term_of(&id), id.index + 1);
         let last =
-            if self.shelf.tuning.injected(Bug::CheckpointSaysMore) { self.applied.map(more) } else { self.applied };
+            if self.snapshots.tuning.injected(Bug::CheckpointSaysMore) { self.applied.map(more) } else { self.applied };
         let meta = SnapshotMeta { last_log_id: last, last_membership: self.membership.clone() };
-        let highest_member = self.room.highest_member();
-        Builder {
-            parcel: StateSnapshot { meta, state: self.state.clone(), chain, highest_member },
-            shelf: self.shelf.clone(),
+        let highest_member = self.shared.highest_member();
+        SnapshotBuilder {
+            snapshot: StateSnapshot { meta, state: self.state.clone(), chain, highest_member },
+            snapshots: self.snapshots.clone(),
         }
     }
 }
 
 impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = StateSnapshot;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         Ok((self.applied, self.membership.clone()))
@@ -257,73 +255,74 @@ impl RaftStateMachine<Types> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut news = AppliedBatch::default();
+        let mut batch = AppliedBatch::default();
         loop {
             let next = match entries.next().now_or_never() {
                 Some(next) => next,
                 None => {
-                    self.publish(&mut news);
+                    self.publish(&mut batch);
                     entries.next().await
                 }
             };
             let Some(next) = next else { break };
             let (entry, responder) = next?;
-            if let Err(why) = self.fold(entry, &mut news) {
-                // What was folded before is right; the rest is never told.
-                news.responders.clear();
-                return Err(why);
+            if let Err(error) = self.apply_committed(entry, &mut batch) {
+                // The member stops, and acknowledges nothing of this batch.
+                batch.responders.clear();
+                return Err(error);
             }
-            news.responders.extend(responder);
-            if news.entries >= RUN_ENTRIES_MAX {
-                self.publish(&mut news);
+            batch.responders.extend(responder);
+            if batch.entries >= APPLY_BATCH_ENTRIES_MAX {
+                self.publish(&mut batch);
             }
         }
-        self.publish(&mut news);
+        self.publish(&mut batch);
         Ok(())
     }
 
-    /// A checkpoint costs as much as the state is large, so it waits until as many entries have come as there are objects.
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+    /// The cost of a checkpoint grows with the state, so one is due only after as many entries as there are objects.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let view = self.state.view();
         let objects: usize = view.resources().map(|resource| view.count(resource, None)).sum();
-        let due = self.shelf.index() + self.shelf.tuning.checkpoint_entries.max(objects as u64);
-        let asked = self.shelf.asked.swap(false, Ordering::SeqCst);
-        (force || asked || view.index() >= due).then(|| self.builder())
+        let due = self.snapshots.index() + self.snapshots.tuning.checkpoint_entries.max(objects as u64);
+        let checkpoint_requested = self.snapshots.checkpoint_requested.swap(false, Ordering::SeqCst);
+        (force || checkpoint_requested || view.index() >= due).then(|| self.builder())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         self.builder()
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, parcel: StateSnapshot) -> Result<(), io::Error> {
-        let parcel = StateSnapshot { meta: meta.clone(), ..parcel };
-        self.shelf.arrived(parcel.clone()).await.inspect_err(|why| {
-            self.room.fall_ill(Health::Disk(format!("the state that arrived cannot be kept: {why}")));
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: StateSnapshot) -> Result<(), io::Error> {
+        let snapshot = StateSnapshot { meta: meta.clone(), ..snapshot };
+        self.snapshots.save_received(snapshot.clone()).await.inspect_err(|error| {
+            self.shared.mark_unhealthy(Health::Disk(format!("saving the snapshot from the leader failed: {error}")));
         })?;
-        self.take(&parcel);
-        // Entries were jumped over: who waited for what came of them is told what the state remembers.
-        let known = self.room.desk.ids().into_iter();
+        self.restore(&snapshot);
+        // The snapshot skipped entries. Callers that wait for their commands get the outcomes that the state has
+        // stored.
+        let known = self.shared.pending.ids().into_iter();
         let outcomes = known.filter_map(|id| outcome(&self.state, id).map(|outcome| (id, outcome))).collect();
         self.publish(&mut AppliedBatch { outcomes, ..AppliedBatch::default() });
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<StateSnapshot>>, io::Error> {
-        Ok(self.shelf.newest().map(|parcel| Snapshot { meta: parcel.meta.clone(), snapshot: parcel }))
+        Ok(self.snapshots.newest().map(|snapshot| Snapshot { meta: snapshot.meta.clone(), snapshot }))
     }
 }
 
-/// Makes a snapshot of the state as it was when the builder was made; applying goes on meanwhile.
-pub(crate) struct Builder {
-    parcel: StateSnapshot,
-    shelf: SnapshotStore,
+/// Builds a snapshot of the state at the time of its creation, while the state machine continues to apply entries.
+pub(crate) struct SnapshotBuilder {
+    snapshot: StateSnapshot,
+    snapshots: SnapshotStore,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = StateSnapshot;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot<StateSnapshot>, io::Error> {
-        self.shelf.put(self.parcel.clone()).await;
-        Ok(Snapshot { meta: self.parcel.meta.clone(), snapshot: self.parcel.clone() })
+        self.snapshots.save(self.snapshot.clone()).await;
+        Ok(Snapshot { meta: self.snapshot.meta.clone(), snapshot: self.snapshot.clone() })
     }
 }

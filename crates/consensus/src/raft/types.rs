@@ -1,10 +1,10 @@
-//! What openraft's types are here. This file and those it is used in are the only ones that know openraft.
+//! The type configuration for openraft, and short names for its generic types.
 use api::revision::Millis;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// One member of the quorum, as the others know it. An id is given once and never again.
+/// The identity and addresses of a member. Its id is never reused.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MemberInfo {
     pub id: u64,
@@ -18,7 +18,7 @@ pub struct MemberInfo {
 /// The bytes of one record of the log, as `api::record` makes and reads them. Encoded once, by the leader.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// The stamp of the entry in `bytes`, for the log's own index of time.
+    /// The timestamp of the entry in `bytes`, which the log stores in the frame's header.
     pub(crate) time: Millis,
     pub(crate) bytes: Bytes,
 }
@@ -35,7 +35,7 @@ impl fmt::Display for Record {
     }
 }
 
-// openraft asks that a record can be serialized; `frame` carries records as they are and never comes here.
+// openraft requires `Serialize`. `rpc::codec` copies records unchanged and never calls it.
 impl Serialize for Record {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.time.0, &*self.bytes).serialize(serializer)
@@ -50,7 +50,7 @@ impl<'de> Deserialize<'de> for Record {
 }
 
 openraft::declare_raft_types!(
-    /// One leader a term (Raft's own rule), so that a term is an epoch and a place in the log is (term, index).
+    /// Each term has one leader, as in standard Raft. So a term serves as an epoch, and a log id is (term, index).
     pub(crate) Types:
         D = Record,
         R = (),

@@ -1,83 +1,84 @@
-//! Appends of one stream in their order, although the transport may let one overtake another: each waits for its turn, for
-//! a bounded time. A stream that lost one is given up by its sender and begun anew.
-use crate::limits::{LANE_WAIT_MAX, LANES_MAX};
+//! Restores the order of AppendEntries requests, which the transport may change. Each request waits a bounded time for
+//! its predecessor in the same stream. If a request is lost, the sender starts a new stream.
+use crate::limits::{APPEND_ORDER_WAIT_MAX, APPEND_STREAMS_MAX};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
-/// The lanes of all that send here: one for each client of each member, the newest. A leader has a client for what it replicates
-/// and another for its heartbeats, and neither disturbs the other.
+/// The newest append stream of each sender. A leader uses one client for replication and another for heartbeats, and
+/// their streams are independent.
 #[derive(Default)]
 pub(crate) struct AppendOrder {
-    by_sender: Mutex<BTreeMap<Sender, AppendStream>>,
+    by_sender: Mutex<BTreeMap<ClientId, AppendStream>>,
 }
 
-/// A member, and which of its clients.
-type Sender = (u64, u64);
+/// A member id and the number of one of its clients.
+type ClientId = (u64, u64);
 
-/// A term, and what `number` gave: each lane of one client is greater than those before.
-pub(crate) type LaneId = (u64, u64);
+/// A term and the result of `stream_number`. A client's later streams have greater ids.
+pub(crate) type StreamId = (u64, u64);
 
 const CLIENT_SHIFT: u32 = 32;
 
-/// The `count`-th lane of a client, both from 1.
-pub(crate) fn number(client: u64, count: u64) -> u64 {
+/// Numbers the `count`-th stream of a client. Both arguments start at 1.
+pub(crate) fn stream_number(client: u64, count: u64) -> u64 {
     client << CLIENT_SHIFT | count & ((1 << CLIENT_SHIFT) - 1)
 }
 
-fn sender(from: u64, id: LaneId) -> Sender {
+fn sender(from: u64, id: StreamId) -> ClientId {
     (from, id.1 >> CLIENT_SHIFT)
 }
 
 #[derive(Default)]
 struct AppendStream {
-    id: LaneId,
+    id: StreamId,
     next: u64,
     waiting: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 impl AppendOrder {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Sender, AppendStream>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ClientId, AppendStream>> {
         self.by_sender.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns when everything before `turn` was passed on; false if that takes too long or another lane has begun.
-    pub(crate) async fn wait(&self, from: u64, id: LaneId, turn: u64) -> bool {
+    /// Waits until all requests before `sequence` have reached Raft. Returns false after a timeout, or if a newer
+    /// stream has begun.
+    pub(crate) async fn wait(&self, from: u64, id: StreamId, sequence: u64) -> bool {
         let receiver = {
-            let mut lanes = self.lock();
+            let mut streams = self.lock();
             let sender = sender(from, id);
-            if !lanes.contains_key(&sender) {
-                // Clients of earlier terms of this member are gone, and there are never many.
-                lanes.retain(|(member, _), lane| *member != from || lane.id.0 >= id.0);
-                if lanes.len() >= LANES_MAX {
-                    lanes.clear();
+            if !streams.contains_key(&sender) {
+                // The member's clients of earlier terms no longer exist.
+                streams.retain(|(member, _), stream| *member != from || stream.id.0 >= id.0);
+                if streams.len() >= APPEND_STREAMS_MAX {
+                    streams.clear();
                 }
             }
-            let lane = lanes.entry(sender).or_default();
-            if id < lane.id {
-                // It was overtaken by the lane that follows it, and its sender has given it up.
+            let stream = streams.entry(sender).or_default();
+            if id < stream.id {
+                // The sender has abandoned this stream for a newer one.
                 return false;
             }
-            if lane.id != id {
-                *lane = AppendStream { id, ..AppendStream::default() };
+            if stream.id != id {
+                *stream = AppendStream { id, ..AppendStream::default() };
             }
-            if turn <= lane.next {
+            if sequence <= stream.next {
                 return true;
             }
             let (sender, receiver) = oneshot::channel();
-            lane.waiting.insert(turn, sender);
+            stream.waiting.insert(sequence, sender);
             receiver
         };
-        matches!(rt::timeout(LANE_WAIT_MAX, receiver).await, Some(Ok(())))
+        matches!(rt::timeout(APPEND_ORDER_WAIT_MAX, receiver).await, Some(Ok(())))
     }
 
-    /// `turn` was passed on: the one after it may be.
-    pub(crate) fn passed(&self, from: u64, id: LaneId, turn: u64) {
-        let mut lanes = self.lock();
-        let Some(lane) = lanes.get_mut(&sender(from, id)).filter(|lane| lane.id == id) else { return };
-        lane.next = lane.next.max(turn.saturating_add(1));
-        if let Some(next) = lane.waiting.remove(&lane.next) {
-            // It may have lost its patience.
+    /// Records that request `sequence` has reached Raft, and wakes the next request.
+    pub(crate) fn advance(&self, from: u64, id: StreamId, sequence: u64) {
+        let mut streams = self.lock();
+        let Some(stream) = streams.get_mut(&sender(from, id)).filter(|stream| stream.id == id) else { return };
+        stream.next = stream.next.max(sequence.saturating_add(1));
+        if let Some(next) = stream.waiting.remove(&stream.next) {
+            // The next request may have timed out.
             let _ = next.send(());
         }
     }
@@ -90,21 +91,24 @@ mod tests {
 
     #[tokio::test]
     async fn one_that_overtook_waits_for_the_other() {
-        let lanes = Arc::new(AppendOrder::default());
-        assert!(lanes.wait(1, (2, 7), 0).await);
+        let streams = Arc::new(AppendOrder::default());
+        assert!(streams.wait(1, (2, 7), 0).await);
         let second = rt::spawn("second", {
-            let lanes = lanes.clone();
-            async move { lanes.wait(1, (2, 7), 1).await }
+            let streams = streams.clone();
+            async move { streams.wait(1, (2, 7), 1).await }
         });
-        lanes.passed(1, (2, 7), 0);
+        streams.advance(1, (2, 7), 0);
         assert!(second.await.expect("ends"));
-        assert!(!lanes.wait(1, (2, 7), 3).await, "the one before it never came");
-        assert!(lanes.wait(1, (2, 8), 0).await, "another lane begins");
-        lanes.passed(1, (2, 8), 0);
-        assert!(!lanes.wait(1, (2, 7), 1).await, "what comes late of the lane before is not taken");
-        assert!(lanes.wait(1, (2, 8), 1).await, "and does not disturb the new one");
-        lanes.passed(1, (2, 8), 1);
-        assert!(lanes.wait(1, (2, super::number(1, 1)), 0).await, "nor does another client of the same member");
-        assert!(lanes.wait(1, (2, 8), 2).await);
+        assert!(!streams.wait(1, (2, 7), 3).await, "the one before it never came");
+        assert!(streams.wait(1, (2, 8), 0).await, "another stream begins");
+        streams.advance(1, (2, 8), 0);
+        assert!(!streams.wait(1, (2, 7), 1).await, "a late request of the previous stream is refused");
+        assert!(streams.wait(1, (2, 8), 1).await, "and does not disturb the new one");
+        streams.advance(1, (2, 8), 1);
+        assert!(
+            streams.wait(1, (2, super::stream_number(1, 1)), 0).await,
+            "nor does another client of the same member"
+        );
+        assert!(streams.wait(1, (2, 8), 2).await);
     }
 }

@@ -1,20 +1,20 @@
-//! How long an append may take: longer the more bytes are on their way before it. With one limit for all, what is too much for a slow way
-//! would be sent again and again, and a member that was away would never catch up. It knows no clock.
+//! Computes the timeout of an append from the bytes in flight before it. With a fixed timeout, large appends over a
+//! slow network would be repeated without end, and a lagging follower would never catch up.
 use crate::limits::{APPEND_BYTES_A_SECOND_MIN, APPEND_WAIT_MAX};
 use crate::raft::types::{Entry, Payload};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The bytes of appends on their way to one member. Cloning it clones the handle.
+/// Counts the bytes of the appends in flight to one member. Clones share the counter.
 #[derive(Clone, Default)]
 pub(crate) struct InFlightAppends(Arc<AtomicU64>);
 
-/// One append on its way, until it is dropped.
+/// One append. It counts as in flight until it is dropped.
 pub(crate) struct InFlightAppend {
-    way: InFlightAppends,
+    in_flight: InFlightAppends,
     bytes: u64,
-    /// How long it may take on the wire and on the follower's disk.
+    /// The timeout, for the network and the follower's disk.
     pub(crate) limit: Duration,
 }
 
@@ -27,13 +27,13 @@ impl InFlightAppends {
         let bytes = entries.iter().map(one).sum();
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);
         let limit = APPEND_WAIT_MAX + Duration::from_millis((before + bytes) * 1_000 / APPEND_BYTES_A_SECOND_MIN);
-        InFlightAppend { way: self.clone(), bytes, limit }
+        InFlightAppend { in_flight: self.clone(), bytes, limit }
     }
 }
 
 impl Drop for InFlightAppend {
     fn drop(&mut self) {
-        self.way.0.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.in_flight.0.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -49,14 +49,14 @@ mod tests {
             log_id: log_id(1, 1),
             payload: Payload::Normal(Record { time: Millis(0), bytes: vec![0; bytes].into() }),
         };
-        let way = InFlightAppends::default();
+        let in_flight = InFlightAppends::default();
         let second = usize::try_from(APPEND_BYTES_A_SECOND_MIN).expect("it fits");
-        assert_eq!(way.load(&[]).limit, APPEND_WAIT_MAX);
-        let first = way.load(&[entry(second), entry(second)]);
+        assert_eq!(in_flight.load(&[]).limit, APPEND_WAIT_MAX);
+        let first = in_flight.load(&[entry(second), entry(second)]);
         assert_eq!(first.limit, APPEND_WAIT_MAX + Duration::from_secs(2));
-        let second = way.load(&[entry(second)]);
+        let second = in_flight.load(&[entry(second)]);
         assert_eq!(second.limit, APPEND_WAIT_MAX + Duration::from_secs(3));
         drop((first, second));
-        assert_eq!(way.load(&[]).limit, APPEND_WAIT_MAX, "nothing is on its way");
+        assert_eq!(in_flight.load(&[]).limit, APPEND_WAIT_MAX, "nothing is in flight");
     }
 }

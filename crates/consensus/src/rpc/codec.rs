@@ -1,5 +1,7 @@
-//! What members say to each other, as bytes. Version 1: a version byte, a kind byte, then numbers in little endian.
-//! Records go as they are; only what is rare is JSON. Reading never trusts a length.
+//! Encodes and decodes the requests and responses between members.
+//!
+//! Version 1 has a version byte, a kind byte, then little-endian numbers. Log records are copied unchanged, and only
+//! rare messages use JSON. The decoder checks every length.
 use crate::raft::types::{Entry, LogId, MemberInfo, Membership, Payload, Record, Vote, log_id, term_of};
 use api::revision::Millis;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -8,20 +10,20 @@ use serde::{Deserialize, Serialize};
 /// The codec's version, the first byte of every frame.
 pub(crate) const VERSION: u8 = 1;
 
-/// A request to append entries; with none it is a heartbeat.
+/// Raft's AppendEntries request. A request without entries is a heartbeat.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Append {
-    /// The stream it belongs to; 0 if to none, as a heartbeat.
-    pub(crate) lane: u64,
-    /// Its place in the stream, from 0.
-    pub(crate) turn: u64,
+pub(crate) struct AppendRequest {
+    /// The append stream of this request, or 0 if the request needs no ordering.
+    pub(crate) stream: u64,
+    /// The position of this request in its stream, from 0.
+    pub(crate) sequence: u64,
     pub(crate) vote: Vote,
     pub(crate) previous: Option<LogId>,
     pub(crate) committed: Option<LogId>,
     pub(crate) entries: Vec<Entry>,
 }
 
-/// A request for a vote, or for a promise to give one.
+/// Raft's RequestVote or PreVote request.
 #[derive(Debug, PartialEq)]
 pub(crate) struct VoteRequest {
     pub(crate) vote: Vote,
@@ -31,21 +33,23 @@ pub(crate) struct VoteRequest {
 
 /// A change of membership, asked of the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Change {
+pub(crate) enum MembershipChange {
     Add(MemberInfo),
     Remove(u64),
-    /// Both at once, so that the quorum is never smaller in between.
+    /// Adds and removes in one change, so that the quorum is never smaller in between.
     Replace {
-        gone: u64,
+        #[serde(rename = "gone")]
+        old: u64,
         new: MemberInfo,
     },
-    /// The leader hands over to another member.
-    Yield(Option<u64>),
+    /// Transfers leadership to the given member, or to any other voter.
+    #[serde(rename = "Yield")]
+    TransferLeader(Option<u64>),
 }
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Request {
-    Append(Append),
+    Append(AppendRequest),
     Vote(VoteRequest),
     PreVote(VoteRequest),
     Transfer {
@@ -53,33 +57,33 @@ pub(crate) enum Request {
         to: u64,
         last: Option<LogId>,
     },
-    /// A part of a snapshot: the first comes with `offset` 0, the last ends at `total`.
+    /// A chunk of a snapshot. The first has `offset` 0, and the last ends at `total`.
     Snapshot {
         vote: Vote,
         offset: u64,
         total: u64,
         part: Bytes,
     },
-    /// Commands for the leader, as one record (of no time and no epoch).
+    /// Commands for the leader, encoded as one record whose time and epoch are 0.
     Forward {
         epoch: Option<u64>,
         record: Bytes,
     },
     ReadIndex,
-    Change(Change),
-    /// What is your state hash at this index?
+    Change(MembershipChange),
+    /// Asks for the member's state hash at this log index.
     Hash {
         index: u64,
     },
     /// A majority has this hash at this index.
-    Verdict {
+    MajorityHash {
         index: u64,
         hash: u128,
     },
 }
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Appended,
     AppendedPart(Option<LogId>),
     Conflict,
@@ -92,17 +96,17 @@ pub(crate) enum Answer {
     Transferred {
         vote: Option<Vote>,
     },
-    SnapshotTaken {
+    SnapshotInstalled {
         vote: Vote,
     },
-    /// The commands are applied here, in or before the entry at this index.
+    /// The leader has applied the commands, at or before this log index.
     Forwarded {
         index: u64,
     },
-    /// Nothing was taken: try elsewhere, or again.
-    NotTaken(String),
-    /// It may yet happen.
-    Doubt(String),
+    /// The request had no effect. The sender may retry it on any member.
+    NotAccepted(String),
+    /// The request may have had an effect, or may still have one.
+    Unknown(String),
     ReadIndex {
         index: u64,
     },
@@ -113,28 +117,28 @@ pub(crate) enum Answer {
         hash: Option<u128>,
     },
     Refused(String),
-    Noted,
-    /// Who asks was a member and is none any more.
+    Acknowledged,
+    /// The sender was removed from the cluster.
     Removed,
 }
 
-/// The bytes are no frame that this binary knows.
+/// The bytes are not a message that this binary can decode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed(pub(crate) &'static str);
 
 impl std::fmt::Display for Malformed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "a malformed frame: {}", self.0)
+        write!(f, "malformed message from a member: {}", self.0)
     }
 }
 
 impl std::error::Error for Malformed {}
 
-struct Out(BytesMut);
+struct Encoder(BytesMut);
 
-impl Out {
-    fn new(kind: u8, room: usize) -> Self {
-        let mut out = BytesMut::with_capacity(room + 2);
+impl Encoder {
+    fn new(kind: u8, capacity: usize) -> Self {
+        let mut out = BytesMut::with_capacity(capacity + 2);
         out.put_u8(VERSION);
         out.put_u8(kind);
         Self(out)
@@ -186,7 +190,7 @@ impl Out {
     }
 
     fn entry(self, entry: &Entry) -> Self {
-        let (kind, time, bytes) = payload_bytes(&entry.payload);
+        let (kind, time, bytes) = encode_payload(&entry.payload);
         let mut out = self.number(term_of(&entry.log_id)).number(entry.log_id.index).number(time.0);
         out.0.put_u8(kind);
         out.bytes(&bytes)
@@ -197,8 +201,8 @@ impl Out {
     }
 }
 
-/// A payload as kind, stamp and bytes: the same in a frame and in the log.
-pub(crate) fn payload_bytes(payload: &Payload) -> (u8, Millis, Bytes) {
+/// Encodes a payload as kind, timestamp and bytes. Messages and the log use the same encoding.
+pub(crate) fn encode_payload(payload: &Payload) -> (u8, Millis, Bytes) {
     match payload {
         Payload::Blank => (0, Millis(0), Bytes::new()),
         Payload::Normal(record) => (1, record.time, record.bytes.clone()),
@@ -207,21 +211,21 @@ pub(crate) fn payload_bytes(payload: &Payload) -> (u8, Millis, Bytes) {
     }
 }
 
-/// The payload that kind, stamp and bytes name.
-pub(crate) fn payload_of(kind: u8, time: Millis, bytes: Bytes) -> Result<Payload, Malformed> {
+/// Decodes a payload from its kind, timestamp and bytes.
+pub(crate) fn decode_payload(kind: u8, time: Millis, bytes: Bytes) -> Result<Payload, Malformed> {
     match kind {
         0 if bytes.is_empty() => Ok(Payload::Blank),
         1 => Ok(Payload::Normal(Record { time, bytes })),
-        2 => {
-            serde_json::from_slice::<Membership>(&bytes).map(Payload::Membership).map_err(|_| Malformed("a membership"))
-        }
-        _ => Err(Malformed("a payload of unknown kind")),
+        2 => serde_json::from_slice::<Membership>(&bytes)
+            .map(Payload::Membership)
+            .map_err(|_| Malformed("invalid membership")),
+        _ => Err(Malformed("unknown kind of payload")),
     }
 }
 
-struct In(Bytes);
+struct Decoder(Bytes);
 
-impl In {
+impl Decoder {
     fn take(&mut self, many: usize) -> Result<Bytes, Malformed> {
         if self.0.len() < many {
             return Err(Malformed("it ends too early"));
@@ -257,7 +261,7 @@ impl In {
 
     fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let length = self.number()?;
-        self.take(usize::try_from(length).map_err(|_| Malformed("a length beyond this machine"))?)
+        self.take(usize::try_from(length).map_err(|_| Malformed("a length is too large for this machine"))?)
     }
 
     fn text(&mut self) -> Result<String, Malformed> {
@@ -282,34 +286,34 @@ impl In {
         let mut entries = Vec::new();
         for _ in 0..many {
             let (term, index, time, kind) = (self.number()?, self.number()?, self.number()?, self.byte()?);
-            let payload = payload_of(kind, Millis(time), self.bytes()?)?;
+            let payload = decode_payload(kind, Millis(time), self.bytes()?)?;
             entries.push(Entry { log_id: log_id(term, index), payload });
         }
         Ok(entries)
     }
 
     fn end<T>(self, value: T) -> Result<T, Malformed> {
-        if self.0.is_empty() { Ok(value) } else { Err(Malformed("it goes on after its end")) }
+        if self.0.is_empty() { Ok(value) } else { Err(Malformed("it has trailing bytes")) }
     }
 
-    /// The frame's kind, and the rest of it.
+    /// Checks the version. Returns the message's kind and a decoder for the rest.
     fn open(frame: Bytes) -> Result<(u8, Self), Malformed> {
         let mut input = Self(frame);
         if input.byte()? != VERSION {
-            return Err(Malformed("it is of another version"));
+            return Err(Malformed("unsupported version"));
         }
         Ok((input.byte()?, input))
     }
 }
 
-/// A vote as it stands in the log.
-pub(crate) fn vote_bytes(vote: &Vote) -> Bytes {
-    Out::new(0, 24).vote(vote).done()
+/// Encodes a vote for the log.
+pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
+    Encoder::new(0, 24).vote(vote).done()
 }
 
-/// The vote that `vote_bytes` wrote.
-pub(crate) fn vote_of(bytes: Bytes) -> Result<Vote, Malformed> {
-    let (_, mut input) = In::open(bytes)?;
+/// Decodes a vote that `encode_vote` wrote.
+pub(crate) fn decode_vote(bytes: Bytes) -> Result<Vote, Malformed> {
+    let (_, mut input) = Decoder::open(bytes)?;
     let vote = input.vote()?;
     input.end(vote)
 }
@@ -317,60 +321,64 @@ pub(crate) fn vote_of(bytes: Bytes) -> Result<Vote, Malformed> {
 pub(crate) fn encode_request(request: &Request) -> Bytes {
     match request {
         Request::Append(append) => {
-            let weight: usize = append.entries.iter().map(|entry| 64 + payload_weight(&entry.payload)).sum();
-            let out = Out::new(1, 96 + weight)
-                .number(append.lane)
-                .number(append.turn)
+            let weight: usize = append.entries.iter().map(|entry| 64 + payload_size(&entry.payload)).sum();
+            let out = Encoder::new(1, 96 + weight)
+                .number(append.stream)
+                .number(append.sequence)
                 .vote(&append.vote)
                 .log_id(append.previous.as_ref());
             let out = out.log_id(append.committed.as_ref()).number(append.entries.len() as u64);
-            append.entries.iter().fold(out, Out::entry).done()
+            append.entries.iter().fold(out, Encoder::entry).done()
         }
-        Request::Vote(ballot) => ballot_bytes(2, ballot),
-        Request::PreVote(ballot) => ballot_bytes(3, ballot),
-        Request::Transfer { from, to, last } => Out::new(4, 64).vote(from).number(*to).log_id(last.as_ref()).done(),
+        Request::Vote(vote_request) => encode_vote_request(2, vote_request),
+        Request::PreVote(vote_request) => encode_vote_request(3, vote_request),
+        Request::Transfer { from, to, last } => Encoder::new(4, 64).vote(from).number(*to).log_id(last.as_ref()).done(),
         Request::Snapshot { vote, offset, total, part } => {
-            let out = Out::new(5, 64 + part.len()).vote(vote);
+            let out = Encoder::new(5, 64 + part.len()).vote(vote);
             out.number(*offset).number(*total).bytes(part).done()
         }
         Request::Forward { epoch, record } => {
-            let out = Out::new(6, 32 + record.len()).flag(epoch.is_some()).number(epoch.unwrap_or(0));
+            let out = Encoder::new(6, 32 + record.len()).flag(epoch.is_some()).number(epoch.unwrap_or(0));
             out.bytes(record).done()
         }
-        Request::ReadIndex => Out::new(7, 0).done(),
+        Request::ReadIndex => Encoder::new(7, 0).done(),
         // Numbers and strings always have a JSON form.
-        Request::Change(change) => Out::new(8, 256).bytes(&serde_json::to_vec(change).unwrap_or_default()).done(),
-        Request::Hash { index } => Out::new(9, 8).number(*index).done(),
-        Request::Verdict { index, hash } => Out::new(10, 24).number(*index).hash(*hash).done(),
+        Request::Change(change) => Encoder::new(8, 256).bytes(&serde_json::to_vec(change).unwrap_or_default()).done(),
+        Request::Hash { index } => Encoder::new(9, 8).number(*index).done(),
+        Request::MajorityHash { index, hash } => Encoder::new(10, 24).number(*index).hash(*hash).done(),
     }
 }
 
-fn payload_weight(payload: &Payload) -> usize {
+fn payload_size(payload: &Payload) -> usize {
     match payload {
         Payload::Normal(record) => record.bytes.len(),
         Payload::Blank | Payload::Membership(_) => 0,
     }
 }
 
-fn ballot_bytes(kind: u8, ballot: &VoteRequest) -> Bytes {
-    Out::new(kind, 64).vote(&ballot.vote).log_id(ballot.last.as_ref()).flag(ballot.transfer).done()
+fn encode_vote_request(kind: u8, vote_request: &VoteRequest) -> Bytes {
+    Encoder::new(kind, 64)
+        .vote(&vote_request.vote)
+        .log_id(vote_request.last.as_ref())
+        .flag(vote_request.transfer)
+        .done()
 }
 
 pub(crate) fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
-    let (kind, mut input) = In::open(frame)?;
-    let ballot =
-        |input: &mut In| Ok(VoteRequest { vote: input.vote()?, last: input.log_id()?, transfer: input.flag()? });
+    let (kind, mut input) = Decoder::open(frame)?;
+    let vote_request =
+        |input: &mut Decoder| Ok(VoteRequest { vote: input.vote()?, last: input.log_id()?, transfer: input.flag()? });
     let request = match kind {
-        1 => Request::Append(Append {
-            lane: input.number()?,
-            turn: input.number()?,
+        1 => Request::Append(AppendRequest {
+            stream: input.number()?,
+            sequence: input.number()?,
             vote: input.vote()?,
             previous: input.log_id()?,
             committed: input.log_id()?,
             entries: input.entries()?,
         }),
-        2 => Request::Vote(ballot(&mut input)?),
-        3 => Request::PreVote(ballot(&mut input)?),
+        2 => Request::Vote(vote_request(&mut input)?),
+        3 => Request::PreVote(vote_request(&mut input)?),
         4 => Request::Transfer { from: input.vote()?, to: input.number()?, last: input.log_id()? },
         5 => Request::Snapshot {
             vote: input.vote()?,
@@ -383,60 +391,64 @@ pub(crate) fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
             Request::Forward { epoch: flag.then_some(epoch), record: input.bytes()? }
         }
         7 => Request::ReadIndex,
-        8 => Request::Change(serde_json::from_slice(&input.bytes()?).map_err(|_| Malformed("a change of membership"))?),
+        8 => Request::Change(
+            serde_json::from_slice(&input.bytes()?).map_err(|_| Malformed("invalid membership change"))?,
+        ),
         9 => Request::Hash { index: input.number()? },
-        10 => Request::Verdict { index: input.number()?, hash: input.hash()? },
+        10 => Request::MajorityHash { index: input.number()?, hash: input.hash()? },
         _ => return Err(Malformed("a request of unknown kind")),
     };
     input.end(request)
 }
 
-pub(crate) fn encode_answer(answer: &Answer) -> Bytes {
-    match answer {
-        Answer::Appended => Out::new(1, 0).done(),
-        Answer::AppendedPart(last) => Out::new(2, 24).log_id(last.as_ref()).done(),
-        Answer::Conflict => Out::new(3, 0).done(),
-        Answer::HigherVote(vote) => Out::new(4, 24).vote(vote).done(),
-        Answer::Voted { vote, granted, last } => Out::new(5, 48).vote(vote).flag(*granted).log_id(last.as_ref()).done(),
-        Answer::Transferred { vote } => Out::new(6, 24).maybe_vote(vote.as_ref()).done(),
-        Answer::SnapshotTaken { vote } => Out::new(7, 24).vote(vote).done(),
-        Answer::Forwarded { index } => Out::new(8, 8).number(*index).done(),
-        Answer::NotTaken(why) => Out::new(9, 8 + why.len()).bytes(why.as_bytes()).done(),
-        Answer::Doubt(why) => Out::new(10, 8 + why.len()).bytes(why.as_bytes()).done(),
-        Answer::ReadIndex { index } => Out::new(11, 8).number(*index).done(),
-        Answer::Changed { id } => Out::new(12, 8).number(*id).done(),
-        Answer::Hash { hash } => Out::new(13, 17).flag(hash.is_some()).hash(hash.unwrap_or(0)).done(),
-        Answer::Refused(why) => Out::new(14, 8 + why.len()).bytes(why.as_bytes()).done(),
-        Answer::Noted => Out::new(15, 0).done(),
-        Answer::Removed => Out::new(16, 0).done(),
+pub(crate) fn encode_response(response: &Response) -> Bytes {
+    match response {
+        Response::Appended => Encoder::new(1, 0).done(),
+        Response::AppendedPart(last) => Encoder::new(2, 24).log_id(last.as_ref()).done(),
+        Response::Conflict => Encoder::new(3, 0).done(),
+        Response::HigherVote(vote) => Encoder::new(4, 24).vote(vote).done(),
+        Response::Voted { vote, granted, last } => {
+            Encoder::new(5, 48).vote(vote).flag(*granted).log_id(last.as_ref()).done()
+        }
+        Response::Transferred { vote } => Encoder::new(6, 24).maybe_vote(vote.as_ref()).done(),
+        Response::SnapshotInstalled { vote } => Encoder::new(7, 24).vote(vote).done(),
+        Response::Forwarded { index } => Encoder::new(8, 8).number(*index).done(),
+        Response::NotAccepted(error) => Encoder::new(9, 8 + error.len()).bytes(error.as_bytes()).done(),
+        Response::Unknown(error) => Encoder::new(10, 8 + error.len()).bytes(error.as_bytes()).done(),
+        Response::ReadIndex { index } => Encoder::new(11, 8).number(*index).done(),
+        Response::Changed { id } => Encoder::new(12, 8).number(*id).done(),
+        Response::Hash { hash } => Encoder::new(13, 17).flag(hash.is_some()).hash(hash.unwrap_or(0)).done(),
+        Response::Refused(error) => Encoder::new(14, 8 + error.len()).bytes(error.as_bytes()).done(),
+        Response::Acknowledged => Encoder::new(15, 0).done(),
+        Response::Removed => Encoder::new(16, 0).done(),
     }
 }
 
-pub(crate) fn decode_answer(frame: Bytes) -> Result<Answer, Malformed> {
-    let (kind, mut input) = In::open(frame)?;
-    let answer = match kind {
-        1 => Answer::Appended,
-        2 => Answer::AppendedPart(input.log_id()?),
-        3 => Answer::Conflict,
-        4 => Answer::HigherVote(input.vote()?),
-        5 => Answer::Voted { vote: input.vote()?, granted: input.flag()?, last: input.log_id()? },
-        6 => Answer::Transferred { vote: input.maybe(In::vote)? },
-        7 => Answer::SnapshotTaken { vote: input.vote()? },
-        8 => Answer::Forwarded { index: input.number()? },
-        9 => Answer::NotTaken(input.text()?),
-        10 => Answer::Doubt(input.text()?),
-        11 => Answer::ReadIndex { index: input.number()? },
-        12 => Answer::Changed { id: input.number()? },
+pub(crate) fn decode_response(frame: Bytes) -> Result<Response, Malformed> {
+    let (kind, mut input) = Decoder::open(frame)?;
+    let response = match kind {
+        1 => Response::Appended,
+        2 => Response::AppendedPart(input.log_id()?),
+        3 => Response::Conflict,
+        4 => Response::HigherVote(input.vote()?),
+        5 => Response::Voted { vote: input.vote()?, granted: input.flag()?, last: input.log_id()? },
+        6 => Response::Transferred { vote: input.maybe(Decoder::vote)? },
+        7 => Response::SnapshotInstalled { vote: input.vote()? },
+        8 => Response::Forwarded { index: input.number()? },
+        9 => Response::NotAccepted(input.text()?),
+        10 => Response::Unknown(input.text()?),
+        11 => Response::ReadIndex { index: input.number()? },
+        12 => Response::Changed { id: input.number()? },
         13 => {
             let (known, hash) = (input.flag()?, input.hash()?);
-            Answer::Hash { hash: known.then_some(hash) }
+            Response::Hash { hash: known.then_some(hash) }
         }
-        14 => Answer::Refused(input.text()?),
-        15 => Answer::Noted,
-        16 => Answer::Removed,
+        14 => Response::Refused(input.text()?),
+        15 => Response::Acknowledged,
+        16 => Response::Removed,
         _ => return Err(Malformed("an answer of unknown kind")),
     };
-    input.end(answer)
+    input.end(response)
 }
 
 #[cfg(test)]

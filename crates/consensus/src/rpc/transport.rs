@@ -1,4 +1,4 @@
-//! The port to the other members: bytes there, bytes back. It says nothing of what the bytes mean.
+//! `Transport` is the interface that carries encoded requests and responses between members.
 use crate::raft::types::MemberInfo;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -11,20 +11,20 @@ pub trait Transport: Send + Sync + 'static {
     fn call(&self, to: &MemberInfo, request: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>>;
 }
 
-/// Why there is no answer.
+/// The reason why a request has no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransportError {
-    /// The request surely did not arrive.
+    /// The request certainly did not arrive.
     Unreachable(String),
-    /// It may have arrived.
+    /// The request may have arrived.
     Broken(String),
 }
 
 impl std::fmt::Display for TransportError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Unreachable(why) => write!(f, "the member cannot be reached: {why}"),
-            Self::Broken(why) => write!(f, "the member did not answer: {why}"),
+            Self::Unreachable(error) => write!(f, "the member cannot be reached: {error}"),
+            Self::Broken(error) => write!(f, "the member did not answer: {error}"),
         }
     }
 }
@@ -36,7 +36,7 @@ pub struct NoTransport;
 
 impl Transport for NoTransport {
     fn call(&self, to: &MemberInfo, _: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let why = format!("this member has no way to {}", to.name);
-        Box::pin(async { Err(TransportError::Unreachable(why)) })
+        let error = format!("this member has no transport to {}", to.name);
+        Box::pin(async { Err(TransportError::Unreachable(error)) })
     }
 }

@@ -1,6 +1,8 @@
-//! Checkpoints: whole states, so that a member starts from the newest and folds only what follows. The port, and its adapter of
-//! files beside the log, which keeps two and trusts none that it has not checked. They can fail or be lost, and the member goes on:
-//! the log and the bases beside it are the truth.
+//! Checkpoints are copies of the whole state. A member starts from the newest one and applies only the entries after
+//! it.
+//!
+//! This module defines the `CheckpointStore` interface and a default that keeps two verified files beside the log. A
+//! failed or lost checkpoint does not stop a member, because the log and the base snapshots can rebuild the state.
 use crate::limits::CHECKPOINTS_KEPT;
 use crate::snapshot::StateSnapshot;
 use std::io::{self, BufReader, BufWriter, Write};
@@ -15,36 +17,36 @@ use tokio::sync::oneshot;
 const BUFFER_BYTES: usize = 1024 * 1024;
 const UNFINISHED: &str = "checkpoint.new";
 
-/// A state as it is kept.
-pub struct Kept {
+/// The contents of a checkpoint.
+pub struct Checkpoint {
     pub state: State,
-    /// The hash of the log up to the entry that the state stands at.
+    /// The hash of the log up to the last applied entry.
     pub chain: ChainHash,
-    /// What Raft must know of it, in bytes that only this crate reads.
+    /// Raft's metadata of the state. Only this crate decodes these bytes.
     pub note: Vec<u8>,
 }
 
-/// Where checkpoints are kept. It can lose them: the log is the truth.
+/// Stores checkpoints. An implementation may lose them, because the log can rebuild them.
 pub trait CheckpointStore: Send + Sync {
-    /// The newest that is whole.
+    /// Returns the newest complete checkpoint. A damaged checkpoint counts as missing.
     ///
     /// # Errors
-    /// If the place cannot be used at all; one that is damaged is none.
-    fn newest(&self) -> io::Result<Option<Kept>>;
+    /// If the store cannot be used at all.
+    fn newest(&self) -> io::Result<Option<Checkpoint>>;
 
-    /// Keeps this one; it is durable when this returns.
+    /// Saves a checkpoint durably.
     ///
     /// # Errors
-    /// If it is not.
-    fn save(&self, kept: &Kept) -> io::Result<()>;
+    /// If the checkpoint is not durable.
+    fn save(&self, kept: &Checkpoint) -> io::Result<()>;
 }
 
 /// The checkpoints of one member.
 #[derive(Clone)]
 pub(crate) struct Checkpoints {
     disk: Arc<dyn Disk>,
-    /// Kept there instead of in files.
-    elsewhere: Option<Arc<dyn CheckpointStore>>,
+    /// A store to use instead of files.
+    store: Option<Arc<dyn CheckpointStore>>,
 }
 
 fn name(index: u64) -> String {
@@ -56,8 +58,8 @@ fn index_of(name: &str) -> Option<u64> {
 }
 
 impl Checkpoints {
-    pub(crate) fn new(disk: Arc<dyn Disk>, elsewhere: Option<Arc<dyn CheckpointStore>>) -> Self {
-        Self { disk, elsewhere }
+    pub(crate) fn new(disk: Arc<dyn Disk>, store: Option<Arc<dyn CheckpointStore>>) -> Self {
+        Self { disk, store }
     }
 
     /// The indexes of all checkpoints, ascending.
@@ -67,50 +69,58 @@ impl Checkpoints {
         Ok(indexes)
     }
 
-    /// The newest that is whole.
+    /// Returns the newest complete checkpoint.
     pub(crate) fn newest(&self) -> io::Result<Option<StateSnapshot>> {
-        if let Some(store) = &self.elsewhere {
+        if let Some(store) = &self.store {
             let Some(kept) = store.newest()? else { return Ok(None) };
-            let parcel = StateSnapshot::of(kept.state, kept.chain, &kept.note);
-            return Ok(parcel.inspect_err(|why| tracing::warn!(%why, "the checkpoint cannot be used")).ok());
+            let snapshot = StateSnapshot::of(kept.state, kept.chain, &kept.note);
+            return Ok(snapshot
+                .inspect_err(
+                    |error| tracing::warn!(%error, "the checkpoint is invalid; rebuilding the state from the log"),
+                )
+                .ok());
         }
         for index in self.all()?.into_iter().rev() {
             let file = Stream::new(self.disk.clone(), name(index));
             match StateSnapshot::read(&mut BufReader::with_capacity(BUFFER_BYTES, file)) {
-                Ok(parcel) => return Ok(Some(parcel)),
-                Err(why) => tracing::warn!(index, %why, "a checkpoint cannot be used; trying an older one"),
+                Ok(snapshot) => return Ok(Some(snapshot)),
+                Err(error) => tracing::warn!(index, %error, "a checkpoint cannot be used; trying an older one"),
             }
         }
         Ok(None)
     }
 
-    /// Writes a checkpoint where that holds up nobody; it is durable when this returns.
-    pub(crate) async fn save(self, parcel: StateSnapshot) -> io::Result<()> {
+    /// Writes a checkpoint on a separate thread, and waits until it is durable.
+    pub(crate) async fn save(self, snapshot: StateSnapshot) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         rt::spawn_thread("checkpoint", async move {
-            let saved = self.write(&parcel);
-            let owed = self.disk.owed();
-            if !owed.is_zero() {
-                rt::sleep(owed).await;
+            let saved = self.write(&snapshot);
+            let latency = self.disk.simulated_latency();
+            if !latency.is_zero() {
+                rt::sleep(latency).await;
             }
-            // Whoever asked may have stopped.
+            // The caller may have stopped.
             let _ = sender.send(saved);
         });
         receiver.await.map_err(|_| io::Error::other("the checkpoint was not finished"))?
     }
 
-    fn write(&self, parcel: &StateSnapshot) -> io::Result<()> {
-        if let Some(store) = &self.elsewhere {
-            return store.save(&Kept { state: parcel.state.clone(), chain: parcel.chain, note: parcel.note()? });
+    fn write(&self, snapshot: &StateSnapshot) -> io::Result<()> {
+        if let Some(store) = &self.store {
+            return store.save(&Checkpoint {
+                state: snapshot.state.clone(),
+                chain: snapshot.chain,
+                note: snapshot.note()?,
+            });
         }
-        let index = parcel.state.view().index();
+        let index = snapshot.state.view().index();
         match self.disk.remove(UNFINISHED) {
             Ok(()) | Err(DiskError::Missing(_)) => {}
-            Err(why) => return Err(why.into()),
+            Err(error) => return Err(error.into()),
         }
         self.disk.create(UNFINISHED)?;
         let mut out = BufWriter::with_capacity(BUFFER_BYTES, Stream::new(self.disk.clone(), UNFINISHED));
-        parcel.write(&mut out)?;
+        snapshot.write(&mut out)?;
         out.flush()?;
         self.disk.sync(UNFINISHED)?;
         self.disk.rename(UNFINISHED, &name(index))?;

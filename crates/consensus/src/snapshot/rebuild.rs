@@ -1,42 +1,42 @@
-//! A state made anew from the log: where the checkpoint is lost and Raft would go on from behind it, and as a place to go on from
-//! once what came before is taken away. It reads the log and changes nothing.
+//! Rebuilds a state from the log. A member needs this when its checkpoint is lost, and retention needs it to write a
+//! base snapshot.
 use crate::limits::READ_BYTES_MAX;
 use crate::raft::entry::entry_of;
 use crate::raft::types::{Payload, StoredMembership};
 use crate::snapshot::StateSnapshot;
-use api::record;
 use openraft::entry::RaftEntry as _;
 use std::io;
-use store::apply::{apply, skip};
+use store::apply::apply_entry;
 use store::base_snapshot::BaseSnapshot;
 use store::history::History;
 use store::log::Log;
 
-/// The state at the last entry that Raft let go of, if `newest` does not reach that far; `None` if it does.
+/// Rebuilds the state at the last purged entry. Returns `None` if `newest` already covers that entry.
 ///
 /// # Errors
-/// If the log no longer has what is needed, or cannot be read.
+/// If the log lacks the required entries or cannot be read.
 pub(crate) fn rebuild(
     log: &Log,
     history: &History,
     newest: Option<&StateSnapshot>,
 ) -> io::Result<Option<StateSnapshot>> {
     let Some(purged) = log.purged() else { return Ok(None) };
-    if newest.and_then(reached) >= Some(purged.index) {
+    if newest.and_then(last_index) >= Some(purged.index) {
         return Ok(None);
     }
-    tracing::warn!(to = purged.index, "the checkpoint is lost or old; the state is made anew from the log");
+    tracing::warn!(to = purged.index, "the checkpoint is missing or too old; rebuilding the state from the log");
     state_at(log, history, newest, purged.index).map(Some)
 }
 
-fn reached(parcel: &StateSnapshot) -> Option<u64> {
-    parcel.meta.last_log_id.map(|last| last.index)
+fn last_index(snapshot: &StateSnapshot) -> Option<u64> {
+    snapshot.meta.last_log_id.map(|last| last.index)
 }
 
-/// The state after the entry at `index`: from `newest` or a base, whichever is nearer, or from the log's beginning.
+/// Rebuilds the state after the entry at `index`. Starts from the nearest of `newest`, a base snapshot and the
+/// beginning of the log.
 ///
 /// # Errors
-/// As `rebuild`.
+/// If the log lacks the required entries or cannot be read.
 pub(crate) fn state_at(
     log: &Log,
     history: &History,
@@ -44,64 +44,57 @@ pub(crate) fn state_at(
     index: u64,
 ) -> io::Result<StateSnapshot> {
     let start = log.reader().start();
-    let newest = newest.filter(|parcel| reached(parcel).is_some_and(|at| at <= index && at + 1 >= start));
+    let newest = newest.filter(|snapshot| last_index(snapshot).is_some_and(|at| at <= index && at + 1 >= start));
     let base = history
         .base_before(index)
-        .map_err(failed)
+        .map_err(io_error)
         .and_then(|base| base.map(|base| StateSnapshot::of(base.state, base.chain, &base.note)).transpose());
-    let base = base.inspect_err(|why| tracing::warn!(%why, "a state beside the log cannot be used")).ok().flatten();
-    let nearest = newest.cloned().into_iter().chain(base).max_by_key(reached);
-    let mut parcel = match nearest {
-        Some(parcel) => parcel,
+    let base = base.inspect_err(|error| tracing::warn!(%error, "a base snapshot cannot be read; trying the checkpoint or the beginning of the log")).ok().flatten();
+    let nearest = newest.cloned().into_iter().chain(base).max_by_key(last_index);
+    let mut snapshot = match nearest {
+        Some(snapshot) => snapshot,
         None if start == 0 => StateSnapshot::default(),
         None => {
-            let why = "the checkpoint is lost, and the log has neither its beginning nor a state to go on from";
-            return Err(io::Error::new(io::ErrorKind::NotFound, why));
+            let error = "the checkpoint is lost, and the log has neither its beginning nor a base snapshot";
+            return Err(io::Error::new(io::ErrorKind::NotFound, error));
         }
     };
-    let mut next = reached(&parcel).map_or(0, |at| at + 1);
+    let mut next = last_index(&snapshot).map_or(0, |at| at + 1);
     while next <= index {
         let part = log.reader().entries(next, index + 1, READ_BYTES_MAX).map_err(io::Error::other)?;
         if part.is_empty() {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("the log has no entry {next}")));
         }
         for (frame, chain) in part {
+            apply_entry(&mut snapshot.state, frame.index, frame.record()).map_err(io::Error::other)?;
             let entry = entry_of(frame)?;
             let id = entry.log_id();
-            match &entry.payload {
-                Payload::Blank => skip(&mut parcel.state, id.index),
-                Payload::Membership(members) => {
-                    skip(&mut parcel.state, id.index);
-                    let highest = members.nodes().map(|(id, _)| *id).max().unwrap_or(0);
-                    parcel.highest_member = parcel.highest_member.max(highest);
-                    parcel.meta.last_membership = StoredMembership::new(Some(id), members.clone());
-                }
-                Payload::Normal(bytes) => {
-                    let record = record::decode(&bytes.bytes).map_err(io::Error::other)?;
-                    apply(&mut parcel.state, id.index, &record);
-                }
+            if let Payload::Membership(members) = entry.payload {
+                let highest = members.nodes().map(|(id, _)| *id).max().unwrap_or(0);
+                snapshot.highest_member = snapshot.highest_member.max(highest);
+                snapshot.meta.last_membership = StoredMembership::new(Some(id), members);
             }
-            parcel.meta.last_log_id = Some(id);
-            parcel.chain = chain;
+            snapshot.meta.last_log_id = Some(id);
+            snapshot.chain = chain;
             next = id.index + 1;
         }
     }
-    Ok(parcel)
+    Ok(snapshot)
 }
 
-/// The parcel as a base beside the log; durable when this returns.
+/// Saves the snapshot durably as a base snapshot beside the log.
 ///
 /// # Errors
 /// If the disk fails.
-pub(crate) fn keep(history: &History, parcel: &StateSnapshot) -> io::Result<()> {
-    let base = BaseSnapshot { state: parcel.state.clone(), chain: parcel.chain, note: parcel.note()? };
-    history.save_base(&base).map_err(failed)
+pub(crate) fn save_base(history: &History, snapshot: &StateSnapshot) -> io::Result<()> {
+    let base = BaseSnapshot { state: snapshot.state.clone(), chain: snapshot.chain, note: snapshot.note()? };
+    history.save_base(&base).map_err(io_error)
 }
 
-/// Errors of the log keep their kind: whoever starts a member asks whether something was lost.
-pub(crate) fn failed(why: store::log_replay::HistoryError) -> io::Error {
-    match why {
-        store::log_replay::HistoryError::Log(why) => io::Error::other(why),
-        why => io::Error::new(io::ErrorKind::InvalidData, why.to_string()),
+/// Wraps an error. A `LogError` keeps its type, so that the caller can check whether data was lost.
+pub(crate) fn io_error(error: store::log_replay::HistoryError) -> io::Error {
+    match error {
+        store::log_replay::HistoryError::Log(error) => io::Error::other(error),
+        error => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),
     }
 }

@@ -1,5 +1,5 @@
-//! Snapshots on their way in: parts from another member, put together and checked. One a sender, bounded; a sender that
-//! begins anew replaces what it had sent.
+//! Receives the chunks of a snapshot from another member (Raft's InstallSnapshot), joins them and verifies the result.
+//! Each sender has one transfer of bounded size; a new transfer replaces its previous one.
 use crate::limits::SNAPSHOT_BYTES_MAX;
 use crate::snapshot::StateSnapshot;
 use bytes::Bytes;
@@ -12,10 +12,10 @@ pub(crate) struct SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
-    /// Takes a part; gives the whole once it is there.
+    /// Stores one chunk. Returns the snapshot after its last chunk.
     ///
     /// # Errors
-    /// If a part is missing, it is too large, or the whole is damaged.
+    /// If a chunk is missing, or the snapshot is too large or damaged.
     pub(crate) async fn take(
         &self,
         from: u64,
@@ -24,31 +24,31 @@ impl SnapshotReceiver {
         part: &Bytes,
     ) -> Result<Option<StateSnapshot>, String> {
         let whole = {
-            let mut arriving = self.by_member.lock().unwrap_or_else(PoisonError::into_inner);
-            let bytes = arriving.entry(from).or_default();
+            let mut incoming = self.by_member.lock().unwrap_or_else(PoisonError::into_inner);
+            let bytes = incoming.entry(from).or_default();
             if offset == 0 {
                 bytes.clear();
             }
             let after = offset.saturating_add(part.len() as u64);
             if total > SNAPSHOT_BYTES_MAX || after > total || offset != bytes.len() as u64 {
                 let have = bytes.len();
-                arriving.remove(&from);
+                incoming.remove(&from);
                 return Err(format!(
-                    "a part from {offset} to {after} of {total} bytes where {have} are there: begin anew"
+                    "received snapshot bytes {offset} to {after} of {total}, but expected offset {have}: restart the transfer"
                 ));
             }
-            // It grows with what comes, not with what is claimed.
+            // The buffer grows with the received bytes, because the announced size may be false.
             bytes.extend_from_slice(part);
             if after < total {
                 return Ok(None);
             }
-            arriving.remove(&from).unwrap_or_default()
+            incoming.remove(&from).unwrap_or_default()
         };
         let read = rt::blocking("snapshot", move || StateSnapshot::read(&mut &*whole));
         match read.await {
-            Ok(Ok(parcel)) => Ok(Some(parcel)),
-            Ok(Err(why)) => Err(why.to_string()),
-            Err(_) => Err("it was not read to its end".into()),
+            Ok(Ok(snapshot)) => Ok(Some(snapshot)),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("the task that decodes the snapshot was stopped".into()),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Waiting until a number that only grows has reached a value. A step wakes those it satisfies and nobody else.
+//! A number that only grows, such as the applied index. Tasks can wait until it reaches a value, and each increase
+//! wakes only the tasks whose value was reached.
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::oneshot;
@@ -12,19 +13,19 @@ pub(crate) struct Watermark {
 struct Inner {
     reached: u64,
     next: u64,
-    /// By (value waited for, order of arrival).
+    /// Waiting tasks, by awaited value and then by order of arrival.
     waiting: BTreeMap<(u64, u64), oneshot::Sender<()>>,
 }
 
 impl Watermark {
-    /// The number has grown to `value`; a smaller one changes nothing.
+    /// Raises the number to `value`. A smaller value changes nothing.
     pub(crate) fn raise(&self, value: u64) {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         inner.reached = inner.reached.max(value);
         while let Some(first) = inner.waiting.first_entry()
             && first.key().0 <= value
         {
-            // Whoever waited may have gone.
+            // The task may have cancelled its wait.
             let _ = first.remove().send(());
         }
     }
@@ -46,7 +47,7 @@ impl Watermark {
             inner.waiting.insert((value, order), sender);
             receiver
         };
-        // The sender is dropped only with the gate, which `self` holds.
+        // The sender lives as long as `self`.
         let _ = receiver.await;
     }
 }
@@ -58,17 +59,17 @@ mod tests {
 
     #[tokio::test]
     async fn wakes_those_who_are_satisfied() {
-        let gate = Arc::new(Watermark::default());
-        gate.raise(3);
-        gate.wait(2).await;
+        let watermark = Arc::new(Watermark::default());
+        watermark.raise(3);
+        watermark.wait(2).await;
         let waiter = rt::spawn("waiter", {
-            let gate = gate.clone();
-            async move { gate.wait(9).await }
+            let watermark = watermark.clone();
+            async move { watermark.wait(9).await }
         });
-        gate.raise(8);
-        gate.raise(5);
-        assert_eq!(gate.reached(), 8);
-        gate.raise(9);
+        watermark.raise(8);
+        watermark.raise(5);
+        assert_eq!(watermark.reached(), 8);
+        watermark.raise(9);
         waiter.await.expect("the waiter ends");
     }
 }

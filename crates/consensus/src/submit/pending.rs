@@ -1,5 +1,5 @@
-//! Callers that wait for the outcome of a command, by its id. Whoever applies the command here tells them, whichever
-//! way it came into the log; so a caller at any member gets its outcome from its own view, and none is encoded for the way back.
+//! Callers that wait for the outcome of a command, by command id. The local state machine completes them when it
+//! applies the command. So a caller on any member can read its own write, and outcomes never cross the network.
 use api::command::{CommandId, Outcome};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,9 +10,9 @@ pub(crate) struct PendingCommands {
     waiting: Mutex<BTreeMap<CommandId, Vec<oneshot::Sender<Outcome>>>>,
 }
 
-/// A place at the desk; leaving it is dropping it.
+/// A caller waiting for a command's outcome. Dropping it cancels the wait.
 pub(crate) struct PendingCommand<'a> {
-    desk: &'a PendingCommands,
+    pending: &'a PendingCommands,
     id: CommandId,
     pub(crate) outcome: oneshot::Receiver<Outcome>,
 }
@@ -21,18 +21,17 @@ impl PendingCommands {
     pub(crate) fn wait(&self, id: CommandId) -> PendingCommand<'_> {
         let (sender, outcome) = oneshot::channel();
         self.lock().entry(id).or_default().push(sender);
-        PendingCommand { desk: self, id, outcome }
+        PendingCommand { pending: self, id, outcome }
     }
 
-    /// Whether nobody waits: then there is no need to look.
     pub(crate) fn is_empty(&self) -> bool {
         self.lock().is_empty()
     }
 
-    pub(crate) fn tell(&self, id: CommandId, outcome: Outcome) {
+    pub(crate) fn complete(&self, id: CommandId, outcome: Outcome) {
         let Some(mut waiting) = self.lock().remove(&id) else { return };
         let last = waiting.pop();
-        // Any of them may have gone meanwhile.
+        // A caller may have cancelled its wait.
         for sender in waiting {
             let _ = sender.send(outcome.clone());
         }
@@ -41,7 +40,7 @@ impl PendingCommands {
         }
     }
 
-    /// The ids that somebody waits for.
+    /// Returns the ids of all commands that have a waiting caller.
     pub(crate) fn ids(&self) -> Vec<CommandId> {
         self.lock().keys().copied().collect()
     }
@@ -54,7 +53,7 @@ impl PendingCommands {
 impl Drop for PendingCommand<'_> {
     fn drop(&mut self) {
         self.outcome.close();
-        let mut waiting = self.desk.lock();
+        let mut waiting = self.pending.lock();
         if let Some(senders) = waiting.get_mut(&self.id) {
             senders.retain(|sender| !sender.is_closed());
             if senders.is_empty() {

@@ -22,17 +22,17 @@ pub struct Network {
 #[derive(Default)]
 struct Inner {
     members: BTreeMap<u64, Member>,
-    /// Pairs (from, to) that hear nothing of each other.
+    /// Pairs (from, to) whose messages are lost.
     cut: BTreeSet<(u64, u64)>,
     delay: Duration,
 }
 
-struct Way {
+struct MemoryTransport {
     from: u64,
     network: Network,
 }
 
-impl Transport for Way {
+impl Transport for MemoryTransport {
     fn call(&self, to: &MemberInfo, request: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let (from, to, network) = (self.from, to.id, self.network.clone());
         assert_ne!(from, to, "a member asks itself over the network");
@@ -42,23 +42,23 @@ impl Transport for Way {
                 (inner.members.get(&to).cloned(), inner.delay, inner.cut.contains(&(from, to)))
             };
             if cut {
-                // A lost packet gives no sign.
+                // A lost packet causes no error.
                 std::future::pending::<()>().await;
             }
             let Some(member) = member else { return Err(TransportError::Unreachable("it is down".into())) };
             rt::sleep(delay).await;
-            let answer = member.serve(from, request).await;
+            let response = member.serve(from, request).await;
             rt::sleep(delay).await;
             let cut = network.inner.lock().expect("no panic").cut.contains(&(to, from));
             if cut {
                 std::future::pending::<()>().await;
             }
-            Ok(answer)
+            Ok(response)
         })
     }
 }
 
-/// What differs from a member as it is by itself.
+/// Settings that differ from a member's defaults.
 #[derive(Clone, Default)]
 pub struct Setup {
     pub tuning: Tuning,
@@ -85,7 +85,7 @@ impl Network {
 
     async fn try_start_as(&self, info: MemberInfo, disk: MemoryDisk, setup: &Setup) -> Result<Member, StartError> {
         let id = info.id;
-        let transport = Arc::new(Way { from: id, network: self.clone() });
+        let transport = Arc::new(MemoryTransport { from: id, network: self.clone() });
         let disk = Arc::new(disk);
         let log = Log::open(disk.clone(), setup.log).expect("opens");
         let (checkpoints, tuning) = (setup.checkpoints.clone(), setup.tuning);
@@ -105,7 +105,7 @@ impl Network {
         for ((id, disk), setup) in (1..).zip(&disks).zip(setups) {
             members.push(self.try_start(id, disk.clone(), setup).await.expect("starts"));
         }
-        members[0].found().await.expect("founds");
+        members[0].bootstrap().await.expect("founds");
         for id in 2..=3 {
             members[0].add(Self::info(id)).await.expect("joins");
         }

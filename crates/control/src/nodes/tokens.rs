@@ -75,7 +75,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_gets_tokens_for_its_own_pods_only() {
-        let member = Member::alone();
+        let member = Member::standalone();
         let account =
             json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"namespace": "d", "name": "default"}});
         write(&member, "serviceaccounts", account).await;

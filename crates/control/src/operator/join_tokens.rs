@@ -136,7 +136,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_is_kept_without_its_secret_and_known_again() {
-        let (member, now) = (Member::alone(), Millis(rt::wall()));
+        let (member, now) = (Member::standalone(), Millis(rt::wall()));
         let authority = Authority::found("c", now).expect("founds");
         let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
         let of_place = create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
@@ -156,7 +156,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_lets_in_one_machine() {
-        let member = Member::alone();
+        let member = Member::standalone();
         let authority = Authority::found("c", Millis(rt::wall())).expect("founds");
         let token = create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
         let before = member.view();

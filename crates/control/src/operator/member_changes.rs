@@ -92,11 +92,11 @@ impl Operator {
         Ok(made)
     }
 
-    pub(crate) async fn hand_over(&self, by: Actor<'_>, name: &str) -> Result<Value, Status> {
+    pub(crate) async fn transfer_leadership(&self, by: Actor<'_>, name: &str) -> Result<Value, Status> {
         let to = if name.is_empty() { None } else { Some(self.named(name)?.id) };
         let another = if name.is_empty() { "another member" } else { name };
         self.announce(by, &format!("the leader is to hand over to {another}")).await?;
-        self.door.member.hand_over(to).await.map_err(change)?;
+        self.door.member.transfer_leadership(to).await.map_err(change)?;
         Ok(json!({"asked": name}))
     }
 

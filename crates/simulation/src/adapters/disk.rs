@@ -443,7 +443,7 @@ impl Disk for SimulatedDisk {
         platter.change("disk remove", name, Change::Remove(name.to_owned()))
     }
 
-    fn owed(&self) -> Duration {
+    fn simulated_latency(&self) -> Duration {
         let Ok(mut platter) = self.platter() else { return Duration::ZERO };
         Duration::from_nanos(std::mem::take(&mut platter.owed))
     }

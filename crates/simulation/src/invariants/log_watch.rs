@@ -11,8 +11,11 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 fn one(evidence: &LogEvidence, watched: &Watched) -> Result<(), String> {
     let who = format!("watcher {} ({:?} after {})", watched.client.0, watched.interest, watched.from);
     let through = watched.batches.iter().map(|batch| batch.through).max().unwrap_or(watched.from);
-    let mut wanted =
-        evidence.reference.events.iter().filter(|event| event.revision > watched.from && watched.interest.wants(event));
+    let mut wanted = evidence
+        .reference
+        .events
+        .iter()
+        .filter(|event| event.revision > watched.from && watched.interest.matches(event));
     for given in watched.batches.iter().flat_map(|batch| &batch.events) {
         let Some(event) = wanted.next() else {
             return Err(format!("{who} was given {:?}, which nobody did", given.object));

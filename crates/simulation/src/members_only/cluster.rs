@@ -120,7 +120,7 @@ impl Cluster {
             Ok(log) => log,
             Err(why) => return self.fail(node, why.to_string()),
         };
-        rt::sleep(disk.owed()).await;
+        rt::sleep(disk.simulated_latency()).await;
         let transport = Arc::new(self.network.transport(node));
         let member = match Member::start(Options {
             info: info(node),
@@ -200,7 +200,7 @@ impl Cluster {
                 rt::sleep(millis(20)).await;
                 let (Some(first), Some(_)) = (self.member(self.nodes()[0]), self.member(node)) else { continue };
                 // The handle is used on the harness's node: it only asks, by channels, what the member's own tasks do.
-                let done = if node == self.nodes()[0] { first.found().await } else { first.add(info(node)).await };
+                let done = if node == self.nodes()[0] { first.bootstrap().await } else { first.add(info(node)).await };
                 if done.is_ok() {
                     break;
                 }
@@ -272,7 +272,7 @@ impl Cluster {
     /// Why the member on `node` serves nothing.
     fn illness(&self, node: Node) -> Option<String> {
         match self.member(node).map(|member| member.status().health) {
-            Some(Health::Well) => None,
+            Some(Health::Healthy) => None,
             Some(other) => Some(format!("{other:?}")),
             None => Some(self.lock().failed.get(&node).cloned().unwrap_or_else(|| "it does not run".into())),
         }
@@ -313,7 +313,7 @@ impl Cluster {
     pub fn inquire(&self) {
         for node in self.nodes() {
             let health = self.member(*node).map(|member| member.status().health);
-            if let Some(Health::Diverged { index, why }) = health {
+            if let Some(Health::Diverged { index, reason: why }) = health {
                 self.lock().diverged.push(format!("member {} at index {index}: {why}", node.0));
             }
         }

@@ -1,10 +1,10 @@
-//! What every disk must do, as one examination: the real one and the simulation's twin both pass it. It tests promises, not speed.
+//! The contract test of `Disk`. The real, the in-memory and the simulated implementation pass it.
 use crate::disk::{Disk, DiskError};
 use std::sync::Arc;
 
-/// Examines a disk; panics at the first promise broken. `open` first opens an empty directory; called again, after the disk before
-/// it is dropped, it opens the same directory as a process does that was started again.
-pub fn exam(open: &mut dyn FnMut() -> Arc<dyn Disk>) {
+/// Tests a disk, and panics at the first violation. The first call of `open` must open an empty directory. Later calls
+/// must open the same directory again, as a restarted process does.
+pub fn run(open: &mut dyn FnMut() -> Arc<dyn Disk>) {
     names(&*open());
     bytes(&*open());
     missing(&*open());
@@ -17,7 +17,7 @@ pub fn exam(open: &mut dyn FnMut() -> Arc<dyn Disk>) {
 fn ok<T>(result: Result<T, DiskError>) -> T {
     match result {
         Ok(value) => value,
-        Err(why) => panic!("a healthy disk failed: {why}"),
+        Err(error) => panic!("a healthy disk failed: {error}"),
     }
 }
 
@@ -106,7 +106,7 @@ fn kept_after_restart(open: &mut dyn FnMut() -> Arc<dyn Disk>) {
     let disk = open();
     assert_eq!(ok(disk.list()), ["kept"], "a name is durable");
     assert_eq!(ok(disk.read_at("kept", 0, 6)), b"synced", "what was synced is durable");
-    assert!(ok(disk.len("kept")) <= 13, "nothing comes out of nowhere");
+    assert!(ok(disk.len("kept")) <= 13, "the file has no more bytes than were written");
     ok(disk.remove("kept"));
 }
 
@@ -129,7 +129,7 @@ fn readers_beside_a_writer(disk: &Arc<dyn Disk>) {
         for at in 0..1_000_usize {
             ok(disk.append("shared", &[(at % 251) as u8]));
         }
-        assert!(reader.join().is_ok(), "the reader was content");
+        assert!(reader.join().is_ok(), "the reader's assertions hold");
     });
     ok(disk.remove("shared"));
 }

@@ -1,4 +1,4 @@
-//! Files in memory: for tests, and for a member that need not remember. It never fails; the simulation's twin does that.
+//! A `Disk` in memory, for tests and standalone members. It injects no faults.
 use crate::disk::{Disk, DiskError};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -85,8 +85,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_disk_passes_the_exam() {
+    fn memory_disk_passes_the_contract_test() {
         let disk = MemoryDisk::default();
-        crate::disk::contract_tests::exam(&mut || Arc::new(disk.clone()));
+        crate::disk::contract_tests::run(&mut || Arc::new(disk.clone()));
     }
 }

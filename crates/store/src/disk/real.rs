@@ -1,4 +1,4 @@
-//! The machine's disk: one directory through `std::fs`. The only file that opens files. It caches handles, never bytes.
+//! A `Disk` over one directory of the file system. It caches file handles, but no data.
 use crate::disk::{Disk, DiskError};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -16,10 +16,10 @@ pub struct RealDisk {
     path: PathBuf,
     directory: File,
     open: Mutex<BTreeMap<String, Arc<File>>>,
-    /// Dropping it lets the lock go. A directory that cannot be written may be without.
+    /// Dropping the file releases the lock. A read-only directory may have no lock file.
     _lock: Option<File>,
-    /// Only looked at: no file is opened for writing.
-    looking: bool,
+    /// No file is opened for writing.
+    read_only: bool,
 }
 
 impl RealDisk {
@@ -28,9 +28,9 @@ impl RealDisk {
     /// # Errors
     /// `Locked` if another process has it.
     pub fn open(path: &Path) -> Result<Self, DiskError> {
-        let from = |why| error("the directory", &why);
+        let from = |error| disk_error("the directory", &error);
         std::fs::create_dir_all(path).map_err(from)?;
-        // Every Secret stands in the log.
+        // The log contains every Secret.
         restrict(path).map_err(from)?;
         let mut lock = OpenOptions::new()
             .read(true)
@@ -44,33 +44,33 @@ impl RealDisk {
             Err(TryLockError::WouldBlock) => {
                 return Err(locked(path, &mut lock));
             }
-            Err(TryLockError::Error(why)) => return Err(from(why)),
+            Err(TryLockError::Error(error)) => return Err(from(error)),
         }
         lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id())).map_err(from)?;
         let directory = File::open(path).map_err(from)?;
         directory.sync_all().map_err(from)?;
-        Ok(Self { path: path.to_owned(), directory, open: Mutex::default(), _lock: Some(lock), looking: false })
+        Ok(Self { path: path.to_owned(), directory, open: Mutex::default(), _lock: Some(lock), read_only: false })
     }
 
-    /// Opens a directory only to look at it, and changes nothing: it may be a copy, or one that cannot be written.
+    /// Opens a directory without changing it. It may be a copy, or on a read-only file system.
     ///
     /// # Errors
-    /// `Locked` if a process has it that may write.
-    pub fn look(path: &Path) -> Result<Self, DiskError> {
-        let directory = File::open(path).map_err(|why| error("the directory", &why))?;
+    /// `Locked` if a process has opened it for writing.
+    pub fn open_read_only(path: &Path) -> Result<Self, DiskError> {
+        let directory = File::open(path).map_err(|error| disk_error("the directory", &error))?;
         let lock = match File::open(path.join(LOCK)) {
             Ok(mut lock) => match lock.try_lock_shared() {
                 Err(TryLockError::WouldBlock) => return Err(locked(path, &mut lock)),
                 Ok(()) | Err(TryLockError::Error(_)) => Some(lock),
             },
-            // A copy need not have it.
+            // A copy may lack the lock file.
             Err(_) => None,
         };
-        Ok(Self { path: path.to_owned(), directory, open: Mutex::default(), _lock: lock, looking: true })
+        Ok(Self { path: path.to_owned(), directory, open: Mutex::default(), _lock: lock, read_only: true })
     }
 
     fn writable(&self) -> Result<(), DiskError> {
-        if self.looking { Err(DiskError::ReadOnly) } else { Ok(()) }
+        if self.read_only { Err(DiskError::ReadOnly) } else { Ok(()) }
     }
 
     fn handles(&self) -> MutexGuard<'_, BTreeMap<String, Arc<File>>> {
@@ -83,26 +83,26 @@ impl RealDisk {
         if let Some(file) = handles.get(name) {
             return Ok(file.clone());
         }
-        let file = OpenOptions::new().read(true).append(!self.looking).open(self.path.join(name));
+        let file = OpenOptions::new().read(true).append(!self.read_only).open(self.path.join(name));
         let file = match file {
-            Err(why) if matches!(why.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) => {
+            Err(error) if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) => {
                 File::open(self.path.join(name))
             }
             other => other,
         };
-        let file = Arc::new(file.map_err(|why| error(name, &why))?);
+        let file = Arc::new(file.map_err(|error| disk_error(name, &error))?);
         handles.insert(name.to_owned(), file.clone());
         Ok(file)
     }
 
     fn sync_directory(&self) -> Result<(), DiskError> {
-        self.directory.sync_all().map_err(|why| error("the directory", &why))
+        self.directory.sync_all().map_err(|error| disk_error("the directory", &error))
     }
 }
 
 impl Disk for RealDisk {
     fn list(&self) -> Result<Vec<String>, DiskError> {
-        let from = |why| error("the directory", &why);
+        let from = |error| disk_error("the directory", &error);
         let mut names = Vec::new();
         for entry in std::fs::read_dir(&self.path).map_err(from)? {
             let entry = entry.map_err(from)?;
@@ -121,33 +121,33 @@ impl Disk for RealDisk {
         self.writable()?;
         let mut handles = self.handles();
         let file = OpenOptions::new().read(true).append(true).create_new(true).open(self.path.join(name));
-        let file = file.map_err(|why| error(name, &why))?;
-        file.sync_all().map_err(|why| error(name, &why))?;
+        let file = file.map_err(|error| disk_error(name, &error))?;
+        file.sync_all().map_err(|error| disk_error(name, &error))?;
         handles.insert(name.to_owned(), Arc::new(file));
         drop(handles);
         self.sync_directory()
     }
 
     fn len(&self, name: &str) -> Result<u64, DiskError> {
-        Ok(self.file(name)?.metadata().map_err(|why| error(name, &why))?.len())
+        Ok(self.file(name)?.metadata().map_err(|error| disk_error(name, &error))?.len())
     }
 
     fn append(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         self.writable()?;
-        (&*self.file(name)?).write_all(bytes).map_err(|why| error(name, &why))
+        (&*self.file(name)?).write_all(bytes).map_err(|error| disk_error(name, &error))
     }
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> Result<Vec<u8>, DiskError> {
         let file = self.file(name)?;
-        let left = file.metadata().map_err(|why| error(name, &why))?.len().saturating_sub(offset);
+        let left = file.metadata().map_err(|error| disk_error(name, &error))?.len().saturating_sub(offset);
         let mut bytes = vec![0; length.min(usize::try_from(left).unwrap_or(usize::MAX))];
         let mut have = 0;
         while have < bytes.len() {
             match file.read_at(&mut bytes[have..], offset + have as u64) {
                 Ok(0) => break,
                 Ok(more) => have += more,
-                Err(why) if why.kind() == ErrorKind::Interrupted => {}
-                Err(why) => return Err(error(name, &why)),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(disk_error(name, &error)),
             }
         }
         bytes.truncate(have);
@@ -155,19 +155,19 @@ impl Disk for RealDisk {
     }
 
     fn sync(&self, name: &str) -> Result<(), DiskError> {
-        self.file(name)?.sync_data().map_err(|why| error(name, &why))
+        self.file(name)?.sync_data().map_err(|error| disk_error(name, &error))
     }
 
     fn truncate(&self, name: &str, length: u64) -> Result<(), DiskError> {
         self.writable()?;
         let file = self.file(name)?;
-        file.set_len(length).and_then(|()| file.sync_all()).map_err(|why| error(name, &why))
+        file.set_len(length).and_then(|()| file.sync_all()).map_err(|error| disk_error(name, &error))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         self.writable()?;
         let mut handles = self.handles();
-        std::fs::rename(self.path.join(from), self.path.join(to)).map_err(|why| error(from, &why))?;
+        std::fs::rename(self.path.join(from), self.path.join(to)).map_err(|error| disk_error(from, &error))?;
         handles.remove(to);
         if let Some(file) = handles.remove(from) {
             handles.insert(to.to_owned(), file);
@@ -178,8 +178,8 @@ impl Disk for RealDisk {
 
     fn remove(&self, name: &str) -> Result<(), DiskError> {
         self.writable()?;
-        // Not under the lock: a large file takes its time, and others append meanwhile.
-        std::fs::remove_file(self.path.join(name)).map_err(|why| error(name, &why))?;
+        // Do not hold the lock: deleting a large file takes time, and would block appends.
+        std::fs::remove_file(self.path.join(name)).map_err(|error| disk_error(name, &error))?;
         self.handles().remove(name);
         self.sync_directory()
     }
@@ -187,15 +187,15 @@ impl Disk for RealDisk {
 
 fn locked(path: &Path, lock: &mut File) -> DiskError {
     let mut who = String::new();
-    // Only for the message; the lock itself has spoken.
+    // The process id serves only the error message.
     let _ = lock.read_to_string(&mut who);
     DiskError::Locked(format!("{}, process {}", path.display(), who.trim()))
 }
 
-/// Closes a directory to all but its owner. On a file system that cannot be written it is as it is.
+/// Sets a directory's mode to 0700. Does nothing if this process may not change it.
 pub fn restrict(path: &Path) -> std::io::Result<()> {
     match std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)) {
-        Err(why) if matches!(why.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) => Ok(()),
+        Err(error) if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) => Ok(()),
         other => other,
     }
 }
@@ -204,23 +204,23 @@ pub fn restrict(path: &Path) -> std::io::Result<()> {
 ///
 /// # Errors
 /// The disk's: it is full or read-only.
-pub fn has_room(directory: &Path, bytes: usize) -> std::io::Result<()> {
+pub fn check_free_space(directory: &Path, bytes: usize) -> std::io::Result<()> {
     std::fs::create_dir_all(directory)?;
     let probe = directory.join("probe");
     let written = std::fs::write(&probe, vec![0; bytes]);
     written.and(std::fs::remove_file(&probe))
 }
 
-fn error(name: &str, why: &std::io::Error) -> DiskError {
-    /// `EIO` of errno(3): the device gave up.
+fn disk_error(name: &str, error: &std::io::Error) -> DiskError {
+    /// `EIO` of errno(3): an I/O error of the device.
     const EIO: i32 = 5;
-    match why.kind() {
+    match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => DiskError::Full,
         ErrorKind::ReadOnlyFilesystem => DiskError::ReadOnly,
         ErrorKind::NotFound => DiskError::Missing(name.to_owned()),
         ErrorKind::AlreadyExists => DiskError::Exists(name.to_owned()),
-        _ if why.raw_os_error() == Some(EIO) => DiskError::Damaged(format!("{name}: {why}")),
-        _ => DiskError::Io(format!("{name}: {why}")),
+        _ if error.raw_os_error() == Some(EIO) => DiskError::Damaged(format!("{name}: {error}")),
+        _ => DiskError::Io(format!("{name}: {error}")),
     }
 }
 
@@ -229,13 +229,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn real_disk_passes_the_exam() {
+    fn real_disk_passes_the_contract_test() {
         let directory = tempfile::tempdir().expect("a directory");
-        crate::disk::contract_tests::exam(&mut || Arc::new(RealDisk::open(directory.path()).expect("opens")));
+        crate::disk::contract_tests::run(&mut || Arc::new(RealDisk::open(directory.path()).expect("opens")));
     }
 
     #[test]
-    fn who_looks_changes_nothing() {
+    fn a_read_only_disk_changes_nothing() {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = RealDisk::open(directory.path()).expect("opens");
         disk.create("a").and_then(|()| disk.append("a", b"x")).expect("writes");
@@ -244,15 +244,15 @@ mod tests {
             if without_lock {
                 std::fs::remove_file(directory.path().join(LOCK)).expect("removes");
             }
-            let look = RealDisk::look(directory.path()).expect("opens");
-            let second = RealDisk::look(directory.path()).expect("two may look");
+            let look = RealDisk::open_read_only(directory.path()).expect("opens");
+            let second = RealDisk::open_read_only(directory.path()).expect("two may look");
             assert_eq!((look.list(), second.read_at("a", 0, 9)), (Ok(vec!["a".into()]), Ok(b"x".to_vec())));
             assert_eq!(look.append("a", b"y"), Err(DiskError::ReadOnly));
             assert_eq!(look.create("b").and(look.remove("a")), Err(DiskError::ReadOnly));
             assert_eq!(look.truncate("a", 0).and(look.rename("a", "b")), Err(DiskError::ReadOnly));
         }
         assert_eq!(std::fs::read_dir(directory.path()).expect("reads").count(), 1, "no lock was left either");
-        assert!(matches!(RealDisk::look(&directory.path().join("none")), Err(DiskError::Missing(_))));
+        assert!(matches!(RealDisk::open_read_only(&directory.path().join("none")), Err(DiskError::Missing(_))));
     }
 
     #[test]
@@ -264,7 +264,7 @@ mod tests {
             matches!(&second, Some(DiskError::Locked(who)) if who.contains(&std::process::id().to_string())),
             "{second:?}"
         );
-        let look = RealDisk::look(directory.path()).err();
+        let look = RealDisk::open_read_only(directory.path()).err();
         assert!(matches!(look, Some(DiskError::Locked(_))), "{look:?}");
         drop(first);
         RealDisk::open(directory.path()).expect("opens once the first is gone");

@@ -1,9 +1,9 @@
-//! A file on a `Disk` as a stream, for what is written or read whole. It neither creates nor syncs: its owner does.
+//! `Read` and `Write` for a file on a `Disk`. The caller creates and syncs the file.
 use crate::disk::{Disk, DiskError};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-/// Writes go to the end of the file, reads go on from where the last ended.
+/// Writes append to the file, and each read continues after the previous one.
 pub struct Stream {
     disk: Arc<dyn Disk>,
     name: String,
@@ -18,8 +18,8 @@ impl Stream {
 
 impl From<DiskError> for io::Error {
     /// The error itself: `io::Error::downcast` gives it back.
-    fn from(why: DiskError) -> Self {
-        Self::other(why)
+    fn from(error: DiskError) -> Self {
+        Self::other(error)
     }
 }
 

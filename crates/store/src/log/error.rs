@@ -1,11 +1,11 @@
-//! What can go wrong with the log, in words. What to do about damage depends on who reads the log: whoever opens it says so.
+//! Errors of the log. The caller adds the advice for damage, because that depends on why it reads the log.
 use crate::disk::DiskError;
 
-/// Why the log cannot do what it is asked.
+/// A failed operation on the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogError {
     Disk(DiskError),
-    /// Bytes are not what was written, and it is not the torn end of an unfinished write.
+    /// The bytes are corrupt, and the cause is not a torn write.
     Damaged {
         segment: String,
         offset: u64,
@@ -30,54 +30,54 @@ pub enum LogError {
         wanted: u64,
         given: u64,
     },
-    /// An entry or mark is larger than one may be.
+    /// An entry or a vote exceeds its size limit.
     TooLarge {
         bytes: usize,
     },
-    /// The entry is older than what is retained.
-    Gone {
+    /// The entry is no longer retained.
+    NotRetained {
         index: u64,
     },
-    /// The log failed before and takes nothing more until it is opened again.
+    /// The log refuses writes after an earlier error, until it is opened again.
     Failed(Box<LogError>),
 }
 
 impl LogError {
-    /// Something that was durable is not there any more: a member must not go on from this log, nor from an older copy of it.
+    /// Whether durable data is lost. A member must then not continue from this log, nor from an older copy of it.
     #[must_use]
     pub fn lost(&self) -> bool {
         match self {
             Self::Damaged { .. } | Self::Hole { .. } | Self::Disk(DiskError::Damaged(_) | DiskError::Missing(_)) => {
                 true
             }
-            Self::Failed(why) => why.lost(),
+            Self::Failed(error) => error.lost(),
             _ => false,
         }
     }
 }
 
 impl LogError {
-    /// Bytes are there and are not what was written.
+    /// Whether existing bytes are corrupt.
     #[must_use]
     pub fn damaged(&self) -> bool {
         match self {
             Self::Damaged { .. } | Self::Disk(DiskError::Damaged(_)) => true,
-            Self::Failed(why) => why.damaged(),
+            Self::Failed(error) => error.damaged(),
             _ => false,
         }
     }
 }
 
 impl From<DiskError> for LogError {
-    fn from(why: DiskError) -> Self {
-        Self::Disk(why)
+    fn from(error: DiskError) -> Self {
+        Self::Disk(error)
     }
 }
 
 impl std::fmt::Display for LogError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Disk(why) => why.fmt(f),
+            Self::Disk(error) => error.fmt(f),
             Self::Damaged { segment, offset, what } => {
                 write!(f, "log segment {segment} is damaged at byte {offset}: {what}")
             }
@@ -92,13 +92,13 @@ impl std::fmt::Display for LogError {
                 f,
                 "the log is of cluster {found:032x}, not {wanted:032x}: give the member its own directory, or an empty one"
             ),
-            Self::Order { wanted, given } => write!(f, "the log goes on with index {wanted}, not {given}"),
+            Self::Order { wanted, given } => write!(f, "the next index of the log is {wanted}, not {given}"),
             Self::TooLarge { bytes } => {
                 write!(f, "{bytes} bytes are more than one entry of the log may have: split the change")
             }
-            Self::Gone { index } => write!(f, "entry {index} is older than what is retained: ask for a later revision"),
-            Self::Failed(why) => {
-                write!(f, "the log stopped taking writes after an error ({why}): mend its cause and start again")
+            Self::NotRetained { index } => write!(f, "entry {index} is no longer retained: ask for a later revision"),
+            Self::Failed(error) => {
+                write!(f, "the log refuses writes after an error ({error}): fix its cause and restart the member")
             }
         }
     }

@@ -12,7 +12,7 @@ pub const HEAD: usize = 64;
 /// Frames begin at multiples of this.
 pub const ALIGN: usize = 16;
 
-/// What a frame is. Entries take an index; marks say something of the log itself.
+/// The type of a frame. Entries have an index; the other frames describe the log itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -24,9 +24,9 @@ pub enum Kind {
     Membership = 3,
     Vote = 16,
     Committed = 17,
-    /// Entries after `index` are void.
+    /// Discards the entries after `index`.
     Truncate = 18,
-    /// Raft needs nothing up to `index` any more.
+    /// Raft no longer needs the entries up to `index`.
     Purge = 19,
     /// Closes a batch: payload is the number of frames (u32) and bytes (u64) before it.
     Footer = 32,
@@ -50,14 +50,15 @@ impl Kind {
         kinds.into_iter().find(|kind| *kind as u8 == byte)
     }
 
-    /// Whether it takes an index of its own.
+    /// Whether the frame is an entry, which has its own index.
     #[must_use]
     pub fn is_entry(self) -> bool {
         matches!(self, Self::Normal | Self::Blank | Self::Membership)
     }
 }
 
-/// The hash of everything up to an entry: BLAKE3, cut to 128 bits, over the chain before it, what the entry is, and its payload.
+/// The hash of the log up to an entry: the first 128 bits of BLAKE3 over the previous hash, the entry's header and its
+/// payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChainHash(pub [u8; 16]);
 
@@ -99,7 +100,7 @@ pub struct Frame {
     /// Term and leader are Raft's log id.
     pub term: u64,
     pub leader: u64,
-    /// The entry's stamp; 0 for what has none.
+    /// The entry's timestamp, or 0 if it has none.
     pub time: Millis,
     pub kind: Kind,
     pub flags: u8,
@@ -107,15 +108,21 @@ pub struct Frame {
 }
 
 impl Frame {
+    /// Returns the encoded commands, or `None` for a blank or membership entry.
+    #[must_use]
+    pub fn record(&self) -> Option<&[u8]> {
+        (self.kind == Kind::Normal).then_some(&*self.payload)
+    }
+
     #[must_use]
     pub fn position(&self) -> Position {
         Position { index: self.index, term: self.term, leader: self.leader }
     }
 }
 
-/// A frame without its payload, as it stands on disk.
+/// The header of a frame on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct FrameHeader {
     pub(crate) length: u32,
     pub(crate) batch: u64,
     pub(crate) kind: Kind,
@@ -127,13 +134,14 @@ pub(crate) struct Head {
     pub(crate) chain: ChainHash,
 }
 
-impl Head {
+impl FrameHeader {
     /// Bytes of the whole frame on disk.
     pub(crate) fn size(&self) -> usize {
         (HEAD + self.length as usize).next_multiple_of(ALIGN)
     }
 
-    /// Bytes of the frame that begins `bytes`, if what its head says can be; its checksum need not hold.
+    /// Returns the size that the header at the start of `bytes` states, if it is plausible. Does not verify the
+    /// checksum.
     pub(crate) fn claimed(bytes: &[u8]) -> Option<usize> {
         let raw = bytes.get(..HEAD)?;
         let length = u32_at(raw, 0) as usize;
@@ -153,16 +161,16 @@ impl Head {
     }
 }
 
-/// Why bytes are no frame.
+/// The reason why bytes are not a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Bad {
-    /// It would go on past the bytes there are: this many are needed.
+pub(crate) enum FrameError {
+    /// The frame is incomplete. It needs this many bytes.
     Short(usize),
     Damaged(&'static str),
 }
 
 /// Writes a frame at the end of `bytes`; `head.length` is set from `payload`.
-pub(crate) fn write(bytes: &mut Vec<u8>, head: &Head, payload: &[u8]) {
+pub(crate) fn write(bytes: &mut Vec<u8>, head: &FrameHeader, payload: &[u8]) {
     let start = bytes.len();
     let length = u32::try_from(payload.len()).expect("payloads are bounded by FRAME_BYTES_MAX");
     bytes.extend_from_slice(&length.to_le_bytes());
@@ -180,12 +188,12 @@ pub(crate) fn write(bytes: &mut Vec<u8>, head: &Head, payload: &[u8]) {
 }
 
 /// Reads the frame at the start of `bytes`; its payload is `bytes[HEAD..HEAD + head.length]`.
-pub(crate) fn read(bytes: &[u8]) -> Result<Head, Bad> {
-    let Some(raw) = bytes.get(..HEAD) else { return Err(Bad::Short(HEAD)) };
-    let head = Head {
+pub(crate) fn read(bytes: &[u8]) -> Result<FrameHeader, FrameError> {
+    let Some(raw) = bytes.get(..HEAD) else { return Err(FrameError::Short(HEAD)) };
+    let head = FrameHeader {
         length: u32_at(raw, 0),
         batch: u64_at(raw, 8) & 0xffff_ffff_ffff,
-        kind: Kind::of(raw[14]).ok_or(Bad::Damaged("no such kind of frame"))?,
+        kind: Kind::of(raw[14]).ok_or(FrameError::Damaged("no such kind of frame"))?,
         flags: raw[15],
         index: u64_at(raw, 16),
         term: u64_at(raw, 24),
@@ -194,17 +202,17 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Head, Bad> {
         chain: ChainHash(raw[48..64].try_into().expect("sixteen bytes were taken")),
     };
     if head.length as usize > FRAME_BYTES_MAX {
-        return Err(Bad::Damaged("longer than a frame may be"));
+        return Err(FrameError::Damaged("longer than a frame may be"));
     }
-    let Some(whole) = bytes.get(..head.size()) else { return Err(Bad::Short(head.size())) };
+    let Some(whole) = bytes.get(..head.size()) else { return Err(FrameError::Short(head.size())) };
     if checksum(whole) != u32_at(raw, 4) {
-        return Err(Bad::Damaged("the checksum does not match"));
+        return Err(FrameError::Damaged("the checksum does not match"));
     }
     Ok(head)
 }
 
 /// The payload of the frame that `read` found at the start of `bytes`.
-pub(crate) fn payload<'a>(head: &Head, bytes: &'a [u8]) -> &'a [u8] {
+pub(crate) fn payload<'a>(head: &FrameHeader, bytes: &'a [u8]) -> &'a [u8] {
     &bytes[HEAD..HEAD + head.length as usize]
 }
 
@@ -224,8 +232,8 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
 mod tests {
     use super::*;
 
-    fn head() -> Head {
-        Head {
+    fn head() -> FrameHeader {
+        FrameHeader {
             length: 5,
             batch: 0x1234_5678_9abc,
             kind: Kind::Normal,
@@ -252,7 +260,7 @@ mod tests {
         let mut bytes = Vec::new();
         write(&mut bytes, &head(), b"hello");
         for at in 0..bytes.len() {
-            assert!(matches!(read(&bytes[..at]), Err(Bad::Short(_))), "cut at {at}");
+            assert!(matches!(read(&bytes[..at]), Err(FrameError::Short(_))), "cut at {at}");
             for bit in 0..8 {
                 let mut bad = bytes.clone();
                 bad[at] ^= 1 << bit;

@@ -1,9 +1,9 @@
-//! What the log knows of itself in memory: its segments, its last entry and marks, recent entries, and the batches not yet written.
-//! It touches no disk.
+//! The log's state in memory: its segments, last entry, vote, recent entries and unwritten batches. This module does no
+//! I/O.
 use crate::limits::{SEGMENT_INDEXES_MAX, SPARE_BYTES_MAX};
 use crate::log::error::LogError;
-use crate::log::frame::{self, ALIGN, ChainHash, Frame, Head, Kind, Position};
-use crate::log::segment::{Opening, close};
+use crate::log::frame::{self, ALIGN, ChainHash, Frame, FrameHeader, Kind, Position};
+use crate::log::segment::{SegmentHeader, close};
 use api::revision::Millis;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     pub(crate) name: String,
-    pub(crate) opening: Opening,
+    pub(crate) header: SegmentHeader,
     /// Bytes of whole batches.
     pub(crate) bytes: u64,
-    /// Where its entries are; `None` until somebody reads there.
+    /// The offsets of its entries. `None` until the segment is first read.
     pub(crate) offsets: Option<Offsets>,
-    /// When the offsets were last of use, by `Ledger::clock`.
+    /// The value of `LogIndex::clock` when the offsets were last used.
     pub(crate) used: u64,
 }
 
@@ -45,20 +45,20 @@ impl Offsets {
 
 /// Frames that are written and flushed together.
 #[derive(Debug)]
-pub(crate) struct Batch {
-    /// The log as it was before the batch: what a segment that begins with it says.
-    pub(crate) opening: Opening,
+pub(crate) struct WriteBatch {
+    /// The log's state before the batch. It becomes the header if the batch starts a segment.
+    pub(crate) header: SegmentHeader,
     pub(crate) bytes: Vec<u8>,
     pub(crate) frames: u32,
     pub(crate) operations: Vec<Operation>,
 }
 
-/// What a batch does to a segment's offsets.
+/// A change that a batch makes to a segment's offsets.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
     /// An entry at this offset within the batch.
     Entry(usize),
-    /// Entries from this index on are void.
+    /// Discards the entries from this index on.
     Truncate(u64),
 }
 
@@ -74,14 +74,14 @@ pub(crate) struct LogIndex {
     pub(crate) segments: Vec<Segment>,
     /// First entry that can be read.
     pub(crate) start: u64,
-    /// The log as it stands with all that was appended, flushed or not; `batch` is the number of the next batch.
-    pub(crate) now: Opening,
+    /// The log's state after all appends, including unflushed ones. `batch` is the number of the next batch.
+    pub(crate) now: SegmentHeader,
     /// The last batch on disk.
     pub(crate) flushed: u64,
     pub(crate) recent: BTreeMap<u64, Recent>,
     recent_bytes: usize,
-    pub(crate) pending: VecDeque<Batch>,
-    /// Memory of a batch that is written, for the next.
+    pub(crate) pending: VecDeque<WriteBatch>,
+    /// The buffer of a written batch, kept for reuse.
     spare: Vec<u8>,
     pub(crate) failed: Option<LogError>,
     clock: u64,
@@ -89,25 +89,25 @@ pub(crate) struct LogIndex {
 
 impl LogIndex {
     /// # Errors
-    /// The failure after which the log takes nothing more.
+    /// `Failed` if an earlier write failed.
     pub(crate) fn healthy(&self) -> Result<(), LogError> {
-        self.failed.as_ref().map_or(Ok(()), |why| Err(LogError::Failed(Box::new(why.clone()))))
+        self.failed.as_ref().map_or(Ok(()), |error| Err(LogError::Failed(Box::new(error.clone()))))
     }
 
-    /// The batch that is being filled; begins one if there is none, or if `apart`.
-    fn batch(&mut self, apart: bool) -> &mut Batch {
+    /// Returns the open batch. Starts a new one if none is open, or if `apart` is set.
+    fn batch(&mut self, apart: bool) -> &mut WriteBatch {
         if apart || self.pending.is_empty() {
-            let opening = Opening { gap: false, ..self.now.clone() };
+            let header = SegmentHeader { gap: false, ..self.now.clone() };
             self.now.batch += 1;
             let bytes = std::mem::take(&mut self.spare);
-            self.pending.push_back(Batch { opening, bytes, frames: 0, operations: Vec::new() });
+            self.pending.push_back(WriteBatch { header, bytes, frames: 0, operations: Vec::new() });
         }
         self.pending.back_mut().expect("a batch was just begun if there was none")
     }
 
-    fn put(&mut self, head: Head, payload: &[u8]) {
+    fn put(&mut self, head: FrameHeader, payload: &[u8]) {
         let batch = self.batch(false);
-        let head = Head { batch: batch.opening.batch, ..head };
+        let head = FrameHeader { batch: batch.header.batch, ..head };
         if head.kind.is_entry() {
             batch.operations.push(Operation::Entry(batch.bytes.len()));
         }
@@ -115,15 +115,25 @@ impl LogIndex {
         batch.frames += 1;
     }
 
-    fn mark(&self, kind: Kind, flags: u8, at: Position) -> Head {
+    fn mark(&self, kind: Kind, flags: u8, at: Position) -> FrameHeader {
         let Position { index, term, leader } = at;
-        Head { length: 0, batch: 0, kind, flags, index, term, leader, time: self.now.time, chain: self.now.chain }
+        FrameHeader {
+            length: 0,
+            batch: 0,
+            kind,
+            flags,
+            index,
+            term,
+            leader,
+            time: self.now.time,
+            chain: self.now.chain,
+        }
     }
 
     /// Appends an entry whose order and size were checked.
     pub(crate) fn entry(&mut self, entry: &Frame) {
         let chain = self.now.chain.then(entry);
-        let head = Head {
+        let head = FrameHeader {
             length: 0,
             batch: 0,
             kind: entry.kind,
@@ -153,39 +163,39 @@ impl LogIndex {
         self.now.committed = committed;
     }
 
-    /// Entries after `last` are void; `time` and `chain` are those of `last`.
+    /// Discards the entries after `last`. `time` and `chain` belong to `last`.
     pub(crate) fn truncate(&mut self, last: Option<Position>, time: u64, chain: ChainHash) {
         let next = last.map_or(0, |last| last.index + 1);
         let Position { term, leader, .. } = last.unwrap_or_default();
-        self.now = Opening { next, term, leader, time, chain, ..self.now.clone() };
+        self.now = SegmentHeader { next, term, leader, time, chain, ..self.now.clone() };
         self.batch(true).operations.push(Operation::Truncate(next));
         self.put(self.mark(Kind::Truncate, u8::from(last.is_some()), last.unwrap_or_default()), &[]);
         self.forget(next..);
     }
 
-    /// Raft needs nothing up to `upto`; if that lies ahead, the log goes on after it with `chain`.
+    /// Records a purge. If `upto` is ahead of the log, the log continues after it with the hash `chain`.
     pub(crate) fn purge(&mut self, upto: Position, chain: ChainHash) {
         self.now.purged = self.now.purged.max(Some(upto));
         if upto.index >= self.now.next {
             let Position { index, term, leader } = upto;
-            self.now = Opening { next: index + 1, term, leader, chain, ..self.now.clone() };
+            self.now = SegmentHeader { next: index + 1, term, leader, chain, ..self.now.clone() };
             self.start = index + 1;
             self.forget(..=index);
-            self.batch(true).opening.gap = true;
+            self.batch(true).header.gap = true;
         }
         self.put(self.mark(Kind::Purge, 0, upto), &[]);
     }
 
-    /// The batch taken next for writing, closed; `None` if all is written.
-    pub(crate) fn take(&mut self) -> Option<Batch> {
+    /// Closes and returns the next batch to write, or `None` if all are written.
+    pub(crate) fn take(&mut self) -> Option<WriteBatch> {
         let mut batch = self.pending.pop_front()?;
         let mut head = self.mark(Kind::Footer, 0, Position::default());
-        head.batch = batch.opening.batch;
+        head.batch = batch.header.batch;
         close(&mut batch.bytes, &head, batch.frames);
         Some(batch)
     }
 
-    /// Takes back the memory of a batch that is written.
+    /// Keeps the buffer of a written batch for reuse.
     pub(crate) fn reuse(&mut self, mut bytes: Vec<u8>) {
         if bytes.capacity() <= SPARE_BYTES_MAX {
             bytes.clear();
@@ -194,8 +204,8 @@ impl LogIndex {
     }
 
     /// Notes that `batch` is durable at `offset` of the last segment.
-    pub(crate) fn flushed(&mut self, batch: &Batch, offset: u64, cache_bytes: usize) {
-        self.flushed = batch.opening.batch;
+    pub(crate) fn flushed(&mut self, batch: &WriteBatch, offset: u64, cache_bytes: usize) {
+        self.flushed = batch.header.batch;
         if let Some(Segment { offsets: Some(offsets), bytes, .. }) = self.segments.last_mut() {
             for operation in &batch.operations {
                 match operation {
@@ -221,19 +231,19 @@ impl LogIndex {
     }
 
     /// The segment that holds `index`, as a position in `segments`.
-    pub(crate) fn holder(&self, index: u64) -> Option<usize> {
+    pub(crate) fn segment_of(&self, index: u64) -> Option<usize> {
         if index < self.start || index >= self.now.next {
             return None;
         }
-        self.segments.iter().rposition(|segment| segment.opening.next <= index)
+        self.segments.iter().rposition(|segment| segment.header.next <= index)
     }
 
-    /// Takes note of the offsets of a segment that was read, and drops those least used if there are many.
+    /// Caches the offsets of a segment. If the cache is full, drops the least recently used ones.
     pub(crate) fn learn(&mut self, sequence: u64, offsets: Offsets) {
         self.clock += 1;
         let clock = self.clock;
         let active = self.segments.len().saturating_sub(1);
-        if let Some(segment) = self.segments[..active].iter_mut().find(|segment| segment.opening.sequence == sequence) {
+        if let Some(segment) = self.segments[..active].iter_mut().find(|segment| segment.header.sequence == sequence) {
             (segment.offsets, segment.used) = (Some(offsets), clock);
         }
         let known = self.segments[..active].iter_mut().filter(|segment| segment.offsets.is_some());
@@ -244,15 +254,15 @@ impl LogIndex {
         }
     }
 
-    pub(crate) fn touch(&mut self, holder: usize) {
+    pub(crate) fn touch(&mut self, segment_of: usize) {
         self.clock += 1;
-        self.segments[holder].used = self.clock;
+        self.segments[segment_of].used = self.clock;
     }
 
     /// The first entry that can be read, given the segments there are.
     pub(crate) fn first_readable(segments: &[Segment]) -> u64 {
-        let gap = segments.iter().rposition(|segment| segment.opening.gap).unwrap_or(0);
-        segments[gap..].iter().map(|segment| segment.opening.next).min().unwrap_or(0)
+        let gap = segments.iter().rposition(|segment| segment.header.gap).unwrap_or(0);
+        segments[gap..].iter().map(|segment| segment.header.next).min().unwrap_or(0)
     }
 
     pub(crate) fn time(&self) -> Millis {

@@ -1,13 +1,13 @@
-//! Opening a log that was written before: finds the last whole batch, cuts a write that was never finished, and refuses damage.
+//! Recovers an existing log: finds the last complete batch, removes a torn write after it, and refuses a damaged log.
 use crate::disk::Disk;
 use crate::log::error::LogError;
 use crate::log::frame::{self, Kind, Position};
 use crate::log::index::{LogIndex, Offsets, Segment};
 use crate::log::reader::truncated_to;
-use crate::log::segment::{End, Opening, later_batch, name, scan, sequence};
+use crate::log::segment::{ScanEnd, SegmentHeader, later_batch, name, scan, sequence};
 
-/// Reads what is on `disk`. With `mend`, what was never finished is cut off, and what is there is made durable.
-pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, mend: bool) -> Result<LogIndex, LogError> {
+/// Reads the log on `disk`. With `repair`, removes a torn write and syncs the rest.
+pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, repair: bool) -> Result<LogIndex, LogError> {
     let mut sequences: Vec<u64> = disk.list()?.iter().filter_map(|name| sequence(name)).collect();
     sequences.sort_unstable();
     for pair in sequences.windows(2) {
@@ -15,43 +15,43 @@ pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, mend: bool) -> Res
             return Err(LogError::Hole { before: name(pair[1]) });
         }
     }
-    // A crash while a segment was begun leaves one file, the last, without a whole opening.
+    // A crash during the creation of a segment leaves the last file without a complete header.
     let mut begun: Option<(u64, Vec<u8>)> = None;
     loop {
         let Some(&last) = sequences.last() else {
             if let Some((sequence, bytes)) = begun {
-                drop_begun(disk, sequence, &bytes, 1, mend)?;
+                remove_incomplete_segment(disk, sequence, &bytes, 1, repair)?;
             }
             return Ok(fresh(cluster));
         };
         let bytes = read_whole(disk, &name(last))?;
-        match Opening::read(&name(last), &bytes)? {
-            Some((opening, start)) => {
-                let mut ledger = read_openings(disk, &sequences[..sequences.len() - 1])?;
-                let end = read_last(&mut ledger, last, &opening, start, &bytes)?;
+        match SegmentHeader::read(&name(last), &bytes)? {
+            Some((header, start)) => {
+                let mut log_index = read_headers(disk, &sequences[..sequences.len() - 1])?;
+                let end = read_last(&mut log_index, last, &header, start, &bytes)?;
                 match cluster {
-                    Some(wanted) if wanted != ledger.now.cluster => {
-                        return Err(LogError::Cluster { wanted, found: ledger.now.cluster });
+                    Some(wanted) if wanted != log_index.now.cluster => {
+                        return Err(LogError::Cluster { wanted, found: log_index.now.cluster });
                     }
                     _ => {}
                 }
                 if let Some((sequence, bytes)) = begun {
-                    drop_begun(disk, sequence, &bytes, end.batch, mend)?;
+                    remove_incomplete_segment(disk, sequence, &bytes, end.batch, repair)?;
                 }
-                if mend {
+                if repair {
                     if end.torn {
                         tracing::warn!(
                             segment = name(last),
                             at = end.whole,
                             of = bytes.len(),
-                            "cutting an unfinished write"
+                            "the log ends with an unfinished write from a crash; truncating it and continuing"
                         );
                         disk.truncate(&name(last), end.whole as u64)?;
                     }
-                    // What was written before a crash of the process alone may not be durable yet.
+                    // After a crash of the process, its last writes may still be only in the page cache.
                     disk.sync(&name(last))?;
                 }
-                return Ok(ledger);
+                return Ok(log_index);
             }
             None if begun.is_none() => {
                 begun = Some((last, bytes));
@@ -61,7 +61,7 @@ pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, mend: bool) -> Res
                 return Err(LogError::Damaged {
                     segment: name(last),
                     offset: 0,
-                    what: "the opening is damaged".into(),
+                    what: "the segment header is damaged".into(),
                 });
             }
         }
@@ -69,18 +69,31 @@ pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, mend: bool) -> Res
 }
 
 fn fresh(cluster: Option<u128>) -> LogIndex {
-    let now = Opening { cluster: cluster.unwrap_or(0), batch: 1, ..Opening::default() };
-    let mut ledger = LogIndex::default();
-    ledger.now = now;
-    ledger
+    let now = SegmentHeader { cluster: cluster.unwrap_or(0), batch: 1, ..SegmentHeader::default() };
+    let mut log_index = LogIndex::default();
+    log_index.now = now;
+    log_index
 }
 
-fn drop_begun(disk: &dyn Disk, sequence: u64, bytes: &[u8], batch: u64, mend: bool) -> Result<(), LogError> {
-    if later_batch(bytes, 0, batch).is_some() || !Opening::unfinished(bytes) {
-        return Err(LogError::Damaged { segment: name(sequence), offset: 0, what: "the opening is damaged".into() });
+fn remove_incomplete_segment(
+    disk: &dyn Disk,
+    sequence: u64,
+    bytes: &[u8],
+    batch: u64,
+    repair: bool,
+) -> Result<(), LogError> {
+    if later_batch(bytes, 0, batch).is_some() || !SegmentHeader::unfinished(bytes) {
+        return Err(LogError::Damaged {
+            segment: name(sequence),
+            offset: 0,
+            what: "the segment header is damaged".into(),
+        });
     }
-    if mend {
-        tracing::warn!(segment = name(sequence), "taking away a segment that was never begun");
+    if repair {
+        tracing::warn!(
+            segment = name(sequence),
+            "the last log segment is incomplete after a crash; deleting it and continuing"
+        );
         disk.remove(&name(sequence))?;
     }
     Ok(())
@@ -91,48 +104,48 @@ fn read_whole(disk: &dyn Disk, name: &str) -> Result<Vec<u8>, LogError> {
     Ok(disk.read_at(name, 0, length)?)
 }
 
-/// The sealed segments by their openings; what they hold is read when somebody asks.
-fn read_openings(disk: &dyn Disk, sequences: &[u64]) -> Result<LogIndex, LogError> {
-    let mut ledger = LogIndex::default();
+/// Reads only the headers of the sealed segments. Their entries are read on demand.
+fn read_headers(disk: &dyn Disk, sequences: &[u64]) -> Result<LogIndex, LogError> {
+    let mut log_index = LogIndex::default();
     for &sequence in sequences {
         let name = name(sequence);
         let bytes = disk.read_at(&name, 0, 4096)?;
-        let Some((opening, _)) = Opening::read(&name, &bytes)? else {
-            return Err(LogError::Damaged { segment: name, offset: 0, what: "the opening is damaged".into() });
+        let Some((header, _)) = SegmentHeader::read(&name, &bytes)? else {
+            return Err(LogError::Damaged { segment: name, offset: 0, what: "the segment header is damaged".into() });
         };
         let length = disk.len(&name)?;
-        push(&mut ledger, sequence, Segment { name, opening, bytes: length, offsets: None, used: 0 })?;
+        push(&mut log_index, sequence, Segment { name, header, bytes: length, offsets: None, used: 0 })?;
     }
-    Ok(ledger)
+    Ok(log_index)
 }
 
-fn push(ledger: &mut LogIndex, sequence: u64, segment: Segment) -> Result<(), LogError> {
+fn push(log_index: &mut LogIndex, sequence: u64, segment: Segment) -> Result<(), LogError> {
     let damaged = |what: &str| LogError::Damaged { segment: segment.name.clone(), offset: 0, what: what.to_owned() };
-    if segment.opening.sequence != sequence {
-        return Err(damaged("it says that it is another segment"));
+    if segment.header.sequence != sequence {
+        return Err(damaged("its header has the number of another segment"));
     }
-    if let Some(before) = ledger.segments.last()
-        && (before.opening.cluster != segment.opening.cluster || before.opening.batch > segment.opening.batch)
+    if let Some(before) = log_index.segments.last()
+        && (before.header.cluster != segment.header.cluster || before.header.batch > segment.header.batch)
     {
         return Err(damaged("it does not follow the segment before it"));
     }
-    ledger.segments.push(segment);
+    log_index.segments.push(segment);
     Ok(())
 }
 
 fn read_last(
-    ledger: &mut LogIndex,
+    log_index: &mut LogIndex,
     sequence: u64,
-    opening: &Opening,
+    header: &SegmentHeader,
     start: usize,
     bytes: &[u8],
-) -> Result<End, LogError> {
+) -> Result<ScanEnd, LogError> {
     let segment = name(sequence);
-    let mut now = Opening { gap: false, ..opening.clone() };
-    let mut offsets = Offsets { first: opening.next, at: Vec::new() };
-    // What is appended after a truncation goes on from the entry that is then last.
-    let mut last_heads: Vec<frame::Head> = Vec::new();
-    let end = scan(&segment, bytes, start, opening.batch, &mut |head, offset| {
+    let mut now = SegmentHeader { gap: false, ..header.clone() };
+    let mut offsets = Offsets { first: header.next, at: Vec::new() };
+    // After a truncation, appends continue from the last remaining entry.
+    let mut last_heads: Vec<frame::FrameHeader> = Vec::new();
+    let end = scan(&segment, bytes, start, header.batch, &mut |head, offset| {
         let damaged =
             |what: &str| LogError::Damaged { segment: segment.clone(), offset: offset as u64, what: what.to_owned() };
         let position = Position { index: head.index, term: head.term, leader: head.leader };
@@ -156,7 +169,7 @@ fn read_last(
                 }
                 offsets.truncate(next);
                 last_heads.truncate(offsets.at.len());
-                // The mark carries what holds of the entry that is then last.
+                // The frame carries the term, time and hash of the last remaining entry.
                 now.next = next;
                 (now.term, now.leader, now.time, now.chain) = (head.term, head.leader, head.time, head.chain);
             }
@@ -167,14 +180,14 @@ fn read_last(
     })?;
     now.batch = end.batch;
     let whole = end.whole as u64;
-    let last = Segment { name: segment, opening: opening.clone(), bytes: whole, offsets: Some(offsets), used: 0 };
-    push(ledger, sequence, last)?;
-    ledger.start = LogIndex::first_readable(&ledger.segments);
-    ledger.flushed = end.batch - 1;
-    // What was taken away had been purged, though the mark of that may not have reached the disk.
-    let first = ledger.segments.iter().rev().find(|segment| segment.opening.next == ledger.start);
-    now.purged = now.purged.max(first.and_then(|segment| segment.opening.last()));
+    let last = Segment { name: segment, header: header.clone(), bytes: whole, offsets: Some(offsets), used: 0 };
+    push(log_index, sequence, last)?;
+    log_index.start = LogIndex::first_readable(&log_index.segments);
+    log_index.flushed = end.batch - 1;
+    // Deleted segments had been purged, even if the purge frame did not reach the disk.
+    let first = log_index.segments.iter().rev().find(|segment| segment.header.next == log_index.start);
+    now.purged = now.purged.max(first.and_then(|segment| segment.header.last()));
     now.sequence = sequence;
-    ledger.now = now;
+    log_index.now = now;
     Ok(end)
 }

@@ -1,30 +1,31 @@
-//! One segment file: its opening frame, and the scan that tells whole batches from a torn end and from damage. Pure: bytes in, findings out.
+//! The format of a segment file, and a scan that distinguishes complete batches, a torn write and damage. This module
+//! does no I/O.
 //!
-//! A segment is 16 bytes (magic, format version, zeros), a `Segment` frame, then batches: frames closed by a `Footer`. A batch is one
-//! write and one flush, and the next is written only after it. So a bad frame is a torn end only if nothing of a later batch follows it,
-//! and if it looks as unfinished writes do (`tear`).
+//! A segment has 16 bytes (magic, format version, zeros), a `Segment` frame as its header, then batches: frames closed
+//! by a `Footer`. Each batch is written and synced before the next. So a bad frame is a torn write only if no later
+//! batch follows it, and if `torn_write` recognises it.
 use crate::limits::VOTE_BYTES_MAX;
 use crate::log::error::LogError;
-use crate::log::frame::{self, ALIGN, Bad, ChainHash, HEAD, Head, Kind, Position};
+use crate::log::frame::{self, ALIGN, ChainHash, FrameError, FrameHeader, HEAD, Kind, Position};
 use crate::log::torn_write::unfinished;
 
 const MAGIC: [u8; 8] = *b"RUTTERLG";
 const VERSION: u32 = 1;
-/// Bytes before the opening frame.
+/// Bytes before the header frame.
 const PREAMBLE: usize = 16;
 
-/// What a segment says of the log before it: enough to open the log from its last segment alone.
+/// The log's state at the start of a segment. With it, the log can be opened from its last segment alone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Opening {
+pub(crate) struct SegmentHeader {
     pub(crate) cluster: u128,
     pub(crate) sequence: u64,
     /// Number of its first batch.
     pub(crate) batch: u64,
-    /// Index that the next entry takes: entries of earlier segments from here on are void. A new log begins with 0.
+    /// The index of the next entry, 0 in a new log. Entries of earlier segments are invalid from this index on.
     pub(crate) next: u64,
-    /// Entries are missing between the segment before and this one (a snapshot stands for them).
+    /// Entries are missing before this segment, because a snapshot replaced them.
     pub(crate) gap: bool,
-    /// Stamp of the newest entry before.
+    /// The timestamp of the newest earlier entry.
     pub(crate) time: u64,
     /// Term and leader of the entry before `next`.
     pub(crate) term: u64,
@@ -33,7 +34,7 @@ pub(crate) struct Opening {
     pub(crate) chain: ChainHash,
     pub(crate) vote: Vec<u8>,
     pub(crate) committed: Option<Position>,
-    /// Raft needs nothing up to here.
+    /// Raft no longer needs the entries up to this position.
     pub(crate) purged: Option<Position>,
 }
 
@@ -42,13 +43,13 @@ pub(crate) fn name(sequence: u64) -> String {
     format!("segment-{sequence:016}.log")
 }
 
-/// The sequence number in a name; `None` if it is no segment's.
+/// Parses the sequence number from a file name. Returns `None` if the file is not a segment.
 pub(crate) fn sequence(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("segment-")?.strip_suffix(".log")?;
     (digits.len() == 16 && digits.bytes().all(|b| b.is_ascii_digit())).then(|| digits.parse().ok()).flatten()
 }
 
-impl Opening {
+impl SegmentHeader {
     pub(crate) fn write(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(512);
         bytes.extend_from_slice(&MAGIC);
@@ -66,7 +67,7 @@ impl Opening {
         payload.extend_from_slice(&self.vote);
         let marks = u8::from(self.committed.is_some()) << 1 | u8::from(self.purged.is_some()) << 2;
         let flags = u8::from(self.gap) | marks;
-        let head = Head {
+        let head = FrameHeader {
             length: 0,
             batch: self.batch,
             kind: Kind::Segment,
@@ -81,9 +82,8 @@ impl Opening {
         bytes
     }
 
-    /// Reads the opening of the file that begins with `bytes`, and where its first batch starts.
-    ///
-    /// `Ok(None)`: there is no whole opening, as after a crash while the file was begun.
+    /// Reads the header from the start of a file. Returns it with the offset of the first batch, or `None` if it is
+    /// incomplete, as after a crash during the file's creation.
     pub(crate) fn read(segment: &str, bytes: &[u8]) -> Result<Option<(Self, usize)>, LogError> {
         if bytes.len() < PREAMBLE || bytes[..8] != MAGIC {
             return Ok(None);
@@ -94,19 +94,22 @@ impl Opening {
         }
         let rest = &bytes[PREAMBLE..];
         let Ok(head) = frame::read(rest) else { return Ok(None) };
-        let opening = (bytes[12..16] == [0; 4]).then(|| Self::parse(&head, frame::payload(&head, rest))).flatten();
-        let damaged =
-            || LogError::Damaged { segment: segment.to_owned(), offset: 0, what: "the opening makes no sense".into() };
-        Ok(Some((opening.ok_or_else(damaged)?, PREAMBLE + head.size())))
+        let header = (bytes[12..16] == [0; 4]).then(|| Self::parse(&head, frame::payload(&head, rest))).flatten();
+        let damaged = || LogError::Damaged {
+            segment: segment.to_owned(),
+            offset: 0,
+            what: "the segment header cannot be decoded".into(),
+        };
+        Ok(Some((header.ok_or_else(damaged)?, PREAMBLE + head.size())))
     }
 
-    /// Whether bytes without a whole opening can be what is left of a segment that was never begun.
+    /// Whether a file without a complete header can result from a crash during its creation.
     pub(crate) fn unfinished(bytes: &[u8]) -> bool {
         let magic = &bytes[..MAGIC.len().min(bytes.len())];
         if MAGIC.starts_with(magic) { unfinished(bytes, 0, PREAMBLE) } else { bytes.iter().take(HEAD).all(|b| *b == 0) }
     }
 
-    fn parse(head: &Head, payload: &[u8]) -> Option<Self> {
+    fn parse(head: &FrameHeader, payload: &[u8]) -> Option<Self> {
         let (fixed, vote) = payload.split_at_checked(72)?;
         if head.kind != Kind::Segment || vote.len() > VOTE_BYTES_MAX {
             return None;
@@ -140,27 +143,27 @@ impl Opening {
 
 /// Where a scan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct End {
+pub(crate) struct ScanEnd {
     /// Bytes of whole batches.
     pub(crate) whole: usize,
     /// Number of the next batch.
     pub(crate) batch: u64,
-    /// What follows `whole` is a write that was never finished.
+    /// The bytes after `whole` are a torn write.
     pub(crate) torn: bool,
 }
 
-/// Goes through the batches of `bytes` from `start` on and gives each frame of each whole batch, with its offset, to `visit`.
+/// Calls `visit` with each frame and its offset, for all complete batches from `start` on.
 ///
 /// # Errors
-/// `Damaged` if a bad frame is followed by one of a later batch, or is all there: it was durable once.
+/// `Damaged` if a bad frame was once durable: a later batch follows it, or none of its bytes are missing.
 pub(crate) fn scan(
     segment: &str,
     bytes: &[u8],
     start: usize,
     batch: u64,
-    visit: &mut dyn FnMut(&Head, usize) -> Result<(), LogError>,
-) -> Result<End, LogError> {
-    let mut end = End { whole: start, batch, torn: false };
+    visit: &mut dyn FnMut(&FrameHeader, usize) -> Result<(), LogError>,
+) -> Result<ScanEnd, LogError> {
+    let mut end = ScanEnd { whole: start, batch, torn: false };
     let mut frames = Vec::new();
     while end.whole < bytes.len() {
         match read_batch(bytes, end.whole, end.batch, &mut frames) {
@@ -177,7 +180,7 @@ pub(crate) fn scan(
                     return Err(LogError::Damaged { segment: segment.to_owned(), offset: offset as u64, what });
                 }
                 if !unfinished(bytes, end.whole, offset) {
-                    let what = format!("{what}, and it is no unfinished write: its bytes are all there");
+                    let what = format!("{what}, and it is not an unfinished write: none of its bytes are missing");
                     return Err(LogError::Damaged { segment: segment.to_owned(), offset: offset as u64, what });
                 }
                 end.torn = true;
@@ -188,19 +191,20 @@ pub(crate) fn scan(
     Ok(end)
 }
 
-/// The frames of the batch at `start` into `frames`, and where it ends; or where and why it is no whole batch.
+/// Reads the batch at `start` into `frames` and returns its end. The error has the offset of the first bad frame and
+/// the reason.
 fn read_batch(
     bytes: &[u8],
     start: usize,
     batch: u64,
-    frames: &mut Vec<(Head, usize)>,
+    frames: &mut Vec<(FrameHeader, usize)>,
 ) -> Result<usize, (usize, &'static str)> {
     frames.clear();
     let mut at = start;
     loop {
         let head = frame::read(&bytes[at..]).map_err(|bad| match bad {
-            Bad::Short(_) => (at, "the file ends within a frame"),
-            Bad::Damaged(what) => (at, what),
+            FrameError::Short(_) => (at, "the file ends within a frame"),
+            FrameError::Damaged(what) => (at, what),
         })?;
         if head.batch != batch {
             return Err((at, "a frame of another batch"));
@@ -213,14 +217,14 @@ fn read_batch(
             return if fits { Ok(at + head.size()) } else { Err((at, "the footer does not match its batch")) };
         }
         if head.kind == Kind::Segment {
-            return Err((at, "an opening within a segment"));
+            return Err((at, "a segment header in the middle of a segment"));
         }
         frames.push((head, at));
         at += head.size();
     }
 }
 
-/// Where a valid frame of a batch after `batch` stands at or after `from`.
+/// Returns the offset, from `from` on, of the first valid frame of a batch later than `batch`.
 pub(crate) fn later_batch(bytes: &[u8], from: usize, batch: u64) -> Option<usize> {
     let first = from.next_multiple_of(ALIGN);
     (first..bytes.len().saturating_sub(HEAD - 1)).step_by(ALIGN).find(|&at| {
@@ -229,8 +233,8 @@ pub(crate) fn later_batch(bytes: &[u8], from: usize, batch: u64) -> Option<usize
     })
 }
 
-/// The footer that closes a batch of `count` frames in `bytes`.
-pub(crate) fn close(bytes: &mut Vec<u8>, head: &Head, count: u32) {
+/// Appends the footer to a batch of `count` frames.
+pub(crate) fn close(bytes: &mut Vec<u8>, head: &FrameHeader, count: u32) {
     let mut payload = [0; 12];
     payload[..4].copy_from_slice(&count.to_le_bytes());
     payload[4..].copy_from_slice(&(bytes.len() as u64).to_le_bytes());

@@ -1,4 +1,4 @@
-//! What the log promises: what was flushed is there after every crash, what is damaged is never given out.
+//! Flushed entries survive every crash, and the log never returns damaged data.
 use super::*;
 use crate::disk::memory::MemoryDisk;
 use crate::log::frame::Kind;
@@ -83,7 +83,7 @@ fn truncated_entries_never_come_back() {
         let next = keep.map_or(0, |keep| keep + 1);
         log.truncate_after(keep).expect("truncates");
         assert_eq!(log.reader().next(), next);
-        assert_eq!(log.reader().entry(next), Ok(None), "void at once");
+        assert_eq!(log.reader().entry(next), Ok(None), "discarded at once");
         log.append(&entries(next..next + 5, 2)).expect("appends");
         let mut wanted = entries(0..next, 1);
         wanted.extend(entries(next..next + 5, 2));
@@ -123,7 +123,11 @@ fn log_goes_on_after_a_snapshot_ahead_of_it() {
     let chain = ChainHash([5; 16]);
     log.purge(upto, Some(chain)).expect("purges");
     assert_eq!(log.reader().last(), Some(upto));
-    assert_eq!(log.reader().entry(10), Err(LogError::Gone { index: 10 }), "what stood before is not of this history");
+    assert_eq!(
+        log.reader().entry(10),
+        Err(LogError::NotRetained { index: 10 }),
+        "entries before the snapshot cannot be read"
+    );
     log.append(&entries(50..60, 3)).expect("appends");
     log.flush().expect("flushes");
     for again in [false, true] {
@@ -139,7 +143,11 @@ fn log_goes_on_after_a_snapshot_ahead_of_it() {
     log.flush().expect("flushes");
     let log = open(&disk).expect("opens");
     assert_eq!(all(&log).expect("reads"), entries(50..53, 4));
-    assert_eq!(log.retire(&Retention { needed_from: 50, ..Retention::default() }), Ok(2), "what lies before the gap");
+    assert_eq!(
+        log.delete_old_segments(&Retention { needed_from: 50, ..Retention::default() }),
+        Ok(2),
+        "what lies before the gap"
+    );
     assert_eq!(all(&open(&disk).expect("opens")).expect("reads"), entries(50..53, 4));
 }
 
@@ -149,21 +157,21 @@ fn retention_takes_the_oldest_segments_and_no_more_than_asked() {
     let log = filled(&disk, 100);
     let bytes_max = log.bytes() / 2;
     let half = Retention { needed_from: u64::MAX, bytes_max: Some(bytes_max), since: None };
-    assert_eq!(log.retire(&half), Ok(0), "Raft may need all of it");
+    assert_eq!(log.delete_old_segments(&half), Ok(0), "Raft may need all of it");
     log.purge(Position { index: 99, term: 1, leader: 1 }, None).expect("purges");
     log.flush().expect("flushes");
-    assert_eq!(log.retire(&Retention { needed_from: 0, ..half }), Ok(0), "a checkpoint needs all of it");
-    assert_eq!(log.retire(&Retention { bytes_max: None, ..half }), Ok(0), "nothing asks for it");
-    assert!(log.retire(&half).expect("retires") > 0);
+    assert_eq!(log.delete_old_segments(&Retention { needed_from: 0, ..half }), Ok(0), "a checkpoint needs all of it");
+    assert_eq!(log.delete_old_segments(&Retention { bytes_max: None, ..half }), Ok(0), "nothing asks for it");
+    assert!(log.delete_old_segments(&half).expect("retires") > 0);
     assert!(log.bytes() <= bytes_max);
     let start = log.reader().start();
     assert!(start > 0);
-    assert_eq!(log.reader().entry(start - 1), Err(LogError::Gone { index: start - 1 }));
+    assert_eq!(log.reader().entry(start - 1), Err(LogError::NotRetained { index: start - 1 }));
     let log = open(&disk).expect("opens");
     assert_eq!(log.reader().start(), start);
     assert_eq!(all(&log).expect("reads"), entries(start..100, 1));
     let old = Retention { needed_from: u64::MAX, bytes_max: None, since: Some(Millis(1_080)) };
-    assert!(log.retire(&old).expect("retires") > 0);
+    assert!(log.delete_old_segments(&old).expect("retires") > 0);
     assert!(log.reader().start() <= 80, "nothing younger went");
 }
 
@@ -173,9 +181,9 @@ fn what_was_taken_away_counts_as_purged_though_the_mark_was_lost() {
     let log = filled(&disk, 100);
     log.purge(Position { index: 99, term: 1, leader: 1 }, None).expect("purges");
     let half = Retention { needed_from: u64::MAX, bytes_max: Some(log.bytes() / 2), since: None };
-    assert!(log.retire(&half).expect("retires") > 0);
+    assert!(log.delete_old_segments(&half).expect("retires") > 0);
     let start = log.reader().start();
-    // The process ends before the mark was flushed.
+    // The process ends before the purge frame is flushed.
     let log = open(&disk).expect("opens");
     assert_eq!(log.purged(), Some(Position { index: start - 1, term: 1, leader: 1 }));
     assert_eq!(all(&log).expect("reads"), entries(start..100, 1));
@@ -198,7 +206,7 @@ fn disorder_and_strangers_are_refused() {
     assert_eq!(hole, Some(LogError::Hole { before: "segment-0000000000000003.log".into() }));
 }
 
-/// After a cut at every byte of the last segment, the log holds whole batches from the start, and can go on.
+/// After a cut at any byte of the last segment, the log has only complete batches and accepts new ones.
 #[test]
 fn a_cut_at_every_byte_leaves_whole_batches() {
     let disk = MemoryDisk::default();
@@ -225,7 +233,7 @@ fn a_cut_at_every_byte_leaves_whole_batches() {
     }
 }
 
-/// A flipped bit anywhere is refused or seen when it is read, in the last batch too: nothing that was durable is cut silently.
+/// A flipped bit is detected when the log is opened or read, also in the last batch.
 #[test]
 fn a_flipped_bit_anywhere_is_seen() {
     for count in [32, 1] {
@@ -246,7 +254,7 @@ fn a_flipped_bit_anywhere_is_seen() {
     }
 }
 
-/// Any part of an unfinished batch may be on disk, in any order: here each stretch of sectors that a device may have lost.
+/// Any part of an unfinished batch may reach the disk. The test zeroes each possible range of sectors.
 #[test]
 fn a_batch_torn_in_the_middle_is_cut() {
     let disk = MemoryDisk::default();
@@ -272,7 +280,7 @@ fn a_batch_torn_in_the_middle_is_cut() {
     }
 }
 
-/// A segment that was being begun when the power went is taken away; one that was begun and then damaged is not.
+/// Recovery deletes a segment whose creation a power loss interrupted, but not a damaged segment.
 #[test]
 fn a_segment_is_taken_away_only_if_it_was_never_begun() {
     let disk = MemoryDisk::default();
@@ -280,7 +288,7 @@ fn a_segment_is_taken_away_only_if_it_was_never_begun() {
     let files = disk.contents();
     let (last, bytes) = files.last_key_value().expect("segments");
     let whole = {
-        // What the segments before it hold.
+        // The number of entries in the earlier segments.
         let mut files = files.clone();
         files.remove(last);
         let log = open(&MemoryDisk::from(files)).expect("opens");

@@ -1,9 +1,10 @@
-//! The newest of a row of values, taken without a lock: slots with a count of readers in each. It knows nothing of what it holds,
-//! and needs nothing but atomics, so that `tests/loom_publish.rs` can try every interleaving of exactly this file.
+//! A lock-free cell for the newest value. It has slots, each with a count of its readers. It uses only atomics, so that
+//! `tests/loom_publish.rs` can check every interleaving of this file.
 //!
-//! A reader counts itself into the slot named by `newest`, looks whether `newest` still names it, clones, and counts itself out. The
-//! writer writes only into a slot that is not `newest` and has no reader, which it claims by one compare-and-swap. A reader that comes
-//! upon a claimed slot, or upon one that was rewritten and is not published yet, goes back out and looks again: `newest` has moved on. Several writers would be safe too, only the order of their values would be undefined.
+//! A reader increments the count of the slot `newest`, checks that `newest` is unchanged, clones the value and
+//! decrements the count. The writer claims another slot without readers by compare-and-swap, writes it, and then
+//! updates `newest`. A reader that finds a claimed or unpublished slot starts again. Several writers would be safe, but
+//! the order of their values would be undefined.
 #[cfg(loom)]
 use loom::{
     cell::UnsafeCell,
@@ -16,8 +17,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-/// More slots than readers that could be caught in the middle of a clone at once on any machine of ours; few when all
-/// interleavings are tried.
+/// There are more slots than readers that are likely to clone at once. loom uses two, to bound its search.
 const SLOTS: usize = if cfg!(loom) { 2 } else { 32 };
 
 /// Set in `Slot::readers` while the writer has the slot.
@@ -36,7 +36,7 @@ struct Slot<T> {
     value: UnsafeCell<Option<T>>,
 }
 
-/// As loom's cell: the value is reached only within a closure.
+/// Has the interface of loom's cell: only a closure can access the value.
 #[cfg(not(loom))]
 #[derive(Debug)]
 struct UnsafeCell<T>(std::cell::UnsafeCell<T>);
@@ -68,14 +68,14 @@ impl<T: Clone> Latest<T> {
         latest
     }
 
-    /// The newest value. What one thread gets never goes back.
+    /// Returns the newest value. A thread never gets an older value than it got before.
     pub(crate) fn get(&self) -> T {
         loop {
             // Acquire: pairs with the release in `set`, so that the slot is seen as it was when it became the newest, or later.
             let at = self.newest.load(Ordering::Acquire);
-            // If the slot was rewritten since, counting in acquires the writer's release, and with it that `newest` had moved away;
-            // if it names the slot all the same, what stands there has been published.
-            if let Some(counted) = Counted::into(&self.slots[at])
+            // If the writer has reused the slot, the increment acquires its release, so this thread also sees that
+            // `newest` changed. If `newest` still names the slot, its value is published.
+            if let Some(counted) = ReadGuard::into(&self.slots[at])
                 && self.newest.load(Ordering::Acquire) == at
                 && let Some(value) = counted.clone_value()
             {
@@ -98,28 +98,28 @@ impl<T: Clone> Latest<T> {
         }
         let slot = &self.slots[at];
         let old = slot.value.with_mut(|place| {
-            // SAFETY: the slot is claimed: readers count themselves out without looking, and no other writer can claim it.
+            // SAFETY: the slot is claimed, so readers do not access the value and no other writer can claim it.
             unsafe { (*place).replace(value) }
         });
-        // Release: whoever finds the slot unclaimed finds the value whole.
+        // Release: a reader that finds the slot unclaimed sees the complete value.
         slot.readers.fetch_sub(CLAIMED, Ordering::Release);
         self.newest.store(at, Ordering::Release);
-        // Dropped last: what an old value frees keeps no reader waiting.
+        // Drop the old value last, so that freeing it delays no reader.
         drop(old);
     }
 }
 
 impl<T> Slot<T> {
     fn claim(&self) -> bool {
-        // Acquire: the clones of readers that have counted themselves out happened before what the writer does now.
+        // Acquire: the clones of all earlier readers happen before this write.
         self.readers.compare_exchange(0, CLAIMED, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
 }
 
-/// A reader counted into a slot that is not claimed; it counts itself out when dropped, even if a clone panics.
-struct Counted<'a, T>(&'a Slot<T>);
+/// Registers a reader of an unclaimed slot. Dropping it decrements the count, even if a clone panics.
+struct ReadGuard<'a, T>(&'a Slot<T>);
 
-impl<'a, T> Counted<'a, T> {
+impl<'a, T> ReadGuard<'a, T> {
     fn into(slot: &'a Slot<T>) -> Option<Self> {
         let counted = Self(slot);
         // Acquire: pairs with the writer's release of its claim. If claimed, the drop of `counted` takes the count back.
@@ -128,16 +128,17 @@ impl<'a, T> Counted<'a, T> {
     }
 }
 
-impl<T: Clone> Counted<'_, T> {
+impl<T: Clone> ReadGuard<'_, T> {
     fn clone_value(&self) -> Option<T> {
         self.0.value.with(|place| {
-            // SAFETY: the slot was not claimed when this reader was counted in, and cannot be claimed until it is counted out.
+            // SAFETY: the slot was unclaimed when this guard was created, and cannot be claimed until the guard is
+            // dropped.
             unsafe { (*place).clone() }
         })
     }
 }
 
-impl<T> Drop for Counted<'_, T> {
+impl<T> Drop for ReadGuard<'_, T> {
     fn drop(&mut self) {
         // Release: pairs with the writer's claim.
         self.0.readers.fetch_sub(1, if cfg!(weakened) { Ordering::Relaxed } else { Ordering::Release });

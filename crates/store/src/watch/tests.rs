@@ -1,4 +1,5 @@
-//! What watchers are promised: every event they want, in order, once; a wake for each batch that has one; and no cost when gone.
+//! A watcher gets each matching event once and in order, is woken once for each batch, and costs nothing after it is
+//! dropped.
 use super::*;
 use api::object::Uid;
 use api::object::facet::Facet;
@@ -40,7 +41,7 @@ fn pod(revision: u64, namespace: &str, name: &str, node: &str) -> Arc<WatchEvent
     event(revision, object("pods", namespace, name, node, revision), None)
 }
 
-fn interest(resource: &str, namespace: &str, name: &str, node: &str) -> WatchFilter {
+fn filter(resource: &str, namespace: &str, name: &str, node: &str) -> WatchFilter {
     let some = |text: &str| (!text.is_empty()).then(|| Arc::from(text));
     let field = some(node).map(|node| (Arc::from("spec.nodeName"), node));
     WatchFilter { resource: some(resource), namespace: some(namespace), name: some(name), field }
@@ -59,19 +60,19 @@ fn ready(revisions: &[u64], through: u64) -> Poll<Result<(Vec<u64>, u64), Revisi
 fn each_is_told_what_it_wants() {
     let hub = Hub::starting_at(Revision(10));
     let table: [(WatchFilter, &[u64]); 8] = [
-        (interest("", "", "", ""), &[11, 12, 13, 14, 15]),
-        (interest("pods", "", "", ""), &[11, 12, 13, 15]),
-        (interest("pods", "a", "", ""), &[11, 12, 15]),
-        (interest("pods", "a", "x", ""), &[11, 15]),
-        (interest("pods", "", "", "n1"), &[11, 13, 15]),
-        (interest("pods", "", "", "n2"), &[12, 15]),
-        (interest("", "b", "", ""), &[13, 14]),
-        (interest("secrets", "", "", ""), &[]),
+        (filter("", "", "", ""), &[11, 12, 13, 14, 15]),
+        (filter("pods", "", "", ""), &[11, 12, 13, 15]),
+        (filter("pods", "a", "", ""), &[11, 12, 15]),
+        (filter("pods", "a", "x", ""), &[11, 15]),
+        (filter("pods", "", "", "n1"), &[11, 13, 15]),
+        (filter("pods", "", "", "n2"), &[12, 15]),
+        (filter("", "b", "", ""), &[13, 14]),
+        (filter("secrets", "", "", ""), &[]),
     ];
     let mut watchers = Vec::new();
-    for (interest, wanted) in table {
-        let early = hub.watch(interest.clone(), Revision(10)).expect("in memory");
-        watchers.push((early, interest, wanted));
+    for (filter, wanted) in table {
+        let early = hub.watch(filter.clone(), Revision(10)).expect("in memory");
+        watchers.push((early, filter, wanted));
     }
     let moved = object("pods", "a", "x", "n2", 15);
     let events = [
@@ -83,13 +84,13 @@ fn each_is_told_what_it_wants() {
     ];
     hub.publish(&events[..2], Revision(12));
     hub.publish(&events[2..], Revision(15));
-    for (mut early, interest, wanted) in watchers {
-        assert_eq!(events.iter().filter(|e| interest.wants(e)).map(|e| e.revision.0).collect::<Vec<_>>(), wanted);
+    for (mut early, filter, wanted) in watchers {
+        assert_eq!(events.iter().filter(|e| filter.matches(e)).map(|e| e.revision.0).collect::<Vec<_>>(), wanted);
         for from in 10..=16 {
             let rest: Vec<u64> = wanted.iter().copied().filter(|revision| *revision > from).collect();
-            let mut late = hub.watch(interest.clone(), Revision(from)).expect("in memory");
+            let mut late = hub.watch(filter.clone(), Revision(from)).expect("in memory");
             let told = if rest.is_empty() { Poll::Pending } else { ready(&rest, 15) };
-            assert_eq!(poll(&mut late, 99), told, "{interest:?} from {from}");
+            assert_eq!(poll(&mut late, 99), told, "{filter:?} from {from}");
             assert_eq!(late.cursor(), Revision(from.max(15)));
         }
         let mut told = Vec::new();
@@ -97,7 +98,7 @@ fn each_is_told_what_it_wants() {
             assert!(revisions.len() <= 2 && through >= *revisions.last().expect("never empty"));
             told.extend(revisions);
         }
-        assert_eq!(told, wanted, "{interest:?}");
+        assert_eq!(told, wanted, "{filter:?}");
         assert_eq!(early.cursor(), Revision(15));
     }
 }
@@ -105,8 +106,8 @@ fn each_is_told_what_it_wants() {
 #[test]
 fn watcher_that_is_passed_is_behind_and_others_are_not() {
     let hub = Hub::default();
-    let mut slow = hub.watch(interest("pods", "", "", ""), Revision(0)).expect("in memory");
-    let mut quiet = hub.watch(interest("secrets", "", "", ""), Revision(0)).expect("in memory");
+    let mut slow = hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory");
+    let mut quiet = hub.watch(filter("secrets", "", "", ""), Revision(0)).expect("in memory");
     let total = RING_EVENTS_MAX as u64 + 10;
     for revision in 1..=total {
         hub.publish(&[pod(revision, "a", "x", "")], Revision(revision));
@@ -114,11 +115,8 @@ fn watcher_that_is_passed_is_behind_and_others_are_not() {
     assert_eq!(poll(&mut quiet, 9), Poll::Pending, "it missed nothing");
     assert_eq!(quiet.cursor(), Revision(total));
     assert_eq!(poll(&mut slow, 9), Poll::Ready(Err(RevisionTooOld { oldest: Revision(10) })));
-    assert_eq!(
-        hub.watch(interest("pods", "", "", ""), Revision(9)).err(),
-        Some(RevisionTooOld { oldest: Revision(10) })
-    );
-    let mut again = hub.watch(interest("pods", "", "", ""), Revision(10)).expect("in memory");
+    assert_eq!(hub.watch(filter("pods", "", "", ""), Revision(9)).err(), Some(RevisionTooOld { oldest: Revision(10) }));
+    let mut again = hub.watch(filter("pods", "", "", ""), Revision(10)).expect("in memory");
     assert_eq!(poll(&mut again, 1), ready(&[11], 11));
     hub.skip_to(Revision(total + 100));
     assert_eq!(poll(&mut again, 1), Poll::Ready(Err(RevisionTooOld { oldest: Revision(total + 100) })));
@@ -130,10 +128,10 @@ fn a_batch_wakes_each_waiting_watcher_once_and_only_those_it_matters_to() {
     let hub = Hub::default();
     let (matters, other) = (Arc::new(Count::default()), Arc::new(Count::default()));
     let (wake, wake_other) = (Waker::from(matters.clone()), Waker::from(other.clone()));
-    let pods = (0..1_000).map(|_| hub.watch(interest("pods", "", "", ""), Revision(0)).expect("in memory"));
+    let pods = (0..1_000).map(|_| hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory"));
     let mut pods: Vec<Watcher> = pods.collect();
     let nodes =
-        (0..1_000).map(|n| hub.watch(interest("pods", "", "", &format!("n{n}")), Revision(0)).expect("in memory"));
+        (0..1_000).map(|n| hub.watch(filter("pods", "", "", &format!("n{n}")), Revision(0)).expect("in memory"));
     let mut nodes: Vec<Watcher> = nodes.collect();
     for _ in 0..2 {
         // Polled twice: it still waits once.
@@ -152,7 +150,7 @@ fn a_dropped_watcher_leaves_nothing() {
     let hub = Hub::default();
     let count = Arc::new(Count::default());
     let waker = Waker::from(count.clone());
-    let mut watcher = hub.watch(interest("pods", "a", "", ""), Revision(0)).expect("in memory");
+    let mut watcher = hub.watch(filter("pods", "a", "", ""), Revision(0)).expect("in memory");
     assert!(watcher.poll(&mut Context::from_waker(&waker), 9).is_pending());
     drop(waker);
     assert_eq!(Arc::strong_count(&count), 2);
@@ -165,7 +163,7 @@ fn a_dropped_watcher_leaves_nothing() {
 #[test]
 fn quiet_topics_let_old_events_go() {
     let hub = Hub::default();
-    let kept = hub.watch(interest("pods", "", "old", ""), Revision(0)).expect("in memory");
+    let kept = hub.watch(filter("pods", "", "old", ""), Revision(0)).expect("in memory");
     let old = pod(1, "a", "old", "");
     hub.publish(std::slice::from_ref(&old), Revision(1));
     let events: Vec<_> = (2..RING_EVENTS_MAX as u64 + 10).map(|revision| pod(revision, "a", "x", "")).collect();
@@ -188,7 +186,7 @@ fn no_wake_is_lost_between_threads() {
         for _ in 0..4 {
             scope.spawn(|| {
                 let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
-                let mut watcher = hub.watch(interest("pods", "", "", ""), Revision(0)).expect("in memory");
+                let mut watcher = hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory");
                 let mut told = Vec::new();
                 while told.len() < 5_000 {
                     match watcher.poll(&mut Context::from_waker(&waker), 7) {
@@ -218,7 +216,7 @@ fn large_objects_push_out_earlier_ones() {
     for revision in 1..=9 {
         hub.publish(&[large(revision)], Revision(revision));
     }
-    // Four of them fill it; who was there before reads on from the log.
+    // Four of these objects fill the ring. An older watcher must read from the log.
     assert!(hub.watch(WatchFilter::default(), Revision(5)).is_ok());
     assert_eq!(hub.watch(WatchFilter::default(), Revision(4)).map(|_| ()), Err(RevisionTooOld { oldest: Revision(5) }));
 }

@@ -84,7 +84,7 @@ impl RbacAuthorizer {
 
     fn with<T>(&self, view: &View, ask: impl FnOnce(&Policy) -> T) -> T {
         if let Ok(policy) = self.0.read()
-            && policy.part.is_of(view)
+            && policy.part.is_current(view)
         {
             return ask(&policy);
         }

@@ -1,5 +1,5 @@
-//! openraft's suite for storage, over this log and the state machine.
-use super::Log;
+//! Runs openraft's storage test suite on this log storage and the state machine.
+use super::LogStorage;
 use crate::config::Tuning;
 use crate::raft::runtime::Runtime;
 use crate::raft::state_machine::{SnapshotStore, StateMachine};
@@ -14,15 +14,15 @@ use store::log::Options;
 
 struct Builder;
 
-impl StoreBuilder<Types, Log, StateMachine, ()> for Builder {
-    async fn build(&self) -> Result<((), Log, StateMachine), StorageError<Types>> {
+impl StoreBuilder<Types, LogStorage, StateMachine, ()> for Builder {
+    async fn build(&self) -> Result<((), LogStorage, StateMachine), StorageError<Types>> {
         let disk = Arc::new(MemoryDisk::default());
         let log = store::log::Log::open(disk.clone(), Options::default()).expect("a new log opens");
         let history = store::history::History::open(log.reader().clone()).expect("opens");
-        let shelf = SnapshotStore::new(Checkpoints::new(disk, None), log.clone(), history, Tuning::default());
-        let room = Arc::new(MemberState::default());
-        let machine = StateMachine::open(room.clone(), shelf.clone()).expect("a new machine opens");
-        Ok(((), Log::new(log, shelf, Tuning::default(), room), machine))
+        let snapshots = SnapshotStore::new(Checkpoints::new(disk, None), log.clone(), history, Tuning::default());
+        let shared = Arc::new(MemberState::default());
+        let machine = StateMachine::open(shared.clone(), snapshots.clone()).expect("a new machine opens");
+        Ok(((), LogStorage::new(log, snapshots, Tuning::default(), shared), machine))
     }
 }
 

@@ -1,14 +1,14 @@
-//! Channels and the lock, as openraft names them, over tokio's (which hand over in order of arrival).
+//! Implements openraft's channels and mutex with tokio's, which serve waiters in order of arrival.
 use openraft_rt::{MpscReceiver, MpscSender, MpscWeakSender, OptionalSend, SendError, TryRecvError};
 use std::future::Future;
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) struct Mpsc;
-pub(crate) struct Sender<T>(mpsc::Sender<T>);
+pub(crate) struct BoundedSender<T>(mpsc::Sender<T>);
 pub(crate) struct WeakSender<T>(mpsc::WeakSender<T>);
-pub(crate) struct Receiver<T>(mpsc::Receiver<T>);
+pub(crate) struct BoundedReceiver<T>(mpsc::Receiver<T>);
 
-impl<T> Clone for Sender<T> {
+impl<T> Clone for BoundedSender<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
@@ -21,17 +21,17 @@ impl<T> Clone for WeakSender<T> {
 }
 
 impl openraft_rt::Mpsc for Mpsc {
-    type Sender<T: OptionalSend> = Sender<T>;
-    type Receiver<T: OptionalSend> = Receiver<T>;
+    type Sender<T: OptionalSend> = BoundedSender<T>;
+    type Receiver<T: OptionalSend> = BoundedReceiver<T>;
     type WeakSender<T: OptionalSend> = WeakSender<T>;
 
-    fn channel<T: OptionalSend>(buffer: usize) -> (Sender<T>, Receiver<T>) {
+    fn channel<T: OptionalSend>(buffer: usize) -> (BoundedSender<T>, BoundedReceiver<T>) {
         let (sender, receiver) = mpsc::channel(buffer);
-        (Sender(sender), Receiver(receiver))
+        (BoundedSender(sender), BoundedReceiver(receiver))
     }
 }
 
-impl<T: OptionalSend> MpscSender<Mpsc, T> for Sender<T> {
+impl<T: OptionalSend> MpscSender<Mpsc, T> for BoundedSender<T> {
     async fn send(&self, message: T) -> Result<(), SendError<T>> {
         self.0.send(message).await.map_err(|refused| SendError(refused.0))
     }
@@ -41,13 +41,13 @@ impl<T: OptionalSend> MpscSender<Mpsc, T> for Sender<T> {
     }
 }
 
-impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
+impl<T: OptionalSend> MpscReceiver<T> for BoundedReceiver<T> {
     fn recv(&mut self) -> impl Future<Output = Option<T>> + OptionalSend {
         self.0.recv()
     }
 
     fn try_recv(&mut self) -> Result<T, TryRecvError> {
-        self.0.try_recv().map_err(|why| match why {
+        self.0.try_recv().map_err(|error| match error {
             mpsc::error::TryRecvError::Empty => TryRecvError::Empty,
             mpsc::error::TryRecvError::Disconnected => TryRecvError::Disconnected,
         })
@@ -55,8 +55,8 @@ impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
 }
 
 impl<T: OptionalSend> MpscWeakSender<Mpsc, T> for WeakSender<T> {
-    fn upgrade(&self) -> Option<Sender<T>> {
-        self.0.upgrade().map(Sender)
+    fn upgrade(&self) -> Option<BoundedSender<T>> {
+        self.0.upgrade().map(BoundedSender)
     }
 }
 

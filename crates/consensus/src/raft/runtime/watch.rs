@@ -1,5 +1,5 @@
-//! A channel that keeps the last value. Waiters are woken in the order in which they came: tokio's own spreads
-//! them by a random number, which would make every run of a simulation differ.
+//! A channel that keeps the last value. It wakes waiters in order of arrival. tokio's watch channel uses a random
+//! number for that, which would make simulations nondeterministic.
 use openraft_rt::watch::{RecvError, SendError};
 use openraft_rt::{OptionalSend, OptionalSync, WatchReceiver, WatchSender};
 use std::ops::Deref;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::task::{Context, Poll, Waker};
 
-pub(crate) struct Watch;
+pub(crate) struct WatchChannel;
 
 struct Shared<T> {
     value: RwLock<T>,
@@ -99,7 +99,7 @@ impl<T> Drop for Receiver<T> {
 
 impl<T> Receiver<T> {
     fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RecvError>> {
-        // The version is read under the lock of `waiting`: a change after the look finds the waker.
+        // The version is read while `waiting` is locked, so any later change finds the waker.
         let mut waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let version = self.shared.version.load(Ordering::SeqCst);
         if version != self.seen {
@@ -117,7 +117,7 @@ impl<T> Receiver<T> {
     }
 }
 
-impl openraft_rt::Watch for Watch {
+impl openraft_rt::Watch for WatchChannel {
     type Sender<T: OptionalSend + OptionalSync> = Sender<T>;
     type Receiver<T: OptionalSend + OptionalSync> = Receiver<T>;
     type Ref<'a, T: OptionalSend + 'a> = Ref<'a, T>;
@@ -127,7 +127,7 @@ impl openraft_rt::Watch for Watch {
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchSender<Watch, T> for Sender<T> {
+impl<T: OptionalSend + OptionalSync> WatchSender<WatchChannel, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
         if self.shared.receivers.load(Ordering::SeqCst) == 0 {
             return Err(SendError(value));
@@ -163,7 +163,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Watch, T> for Sender<T> {
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchReceiver<Watch, T> for Receiver<T> {
+impl<T: OptionalSend + OptionalSync> WatchReceiver<WatchChannel, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         std::future::poll_fn(|context| self.poll_changed(context)).await
     }

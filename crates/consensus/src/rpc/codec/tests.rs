@@ -1,4 +1,4 @@
-//! Every frame reads back, and no bytes make the reader panic.
+//! Every message survives a round trip, and no input makes the decoder panic.
 use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -14,43 +14,50 @@ fn requests() -> Vec<Request> {
     let record = Record { time: Millis(9), bytes: Bytes::from_static(b"record") };
     let entries =
         vec![entry(5, Payload::Blank), entry(6, Payload::Normal(record)), entry(7, Payload::Membership(members))];
-    let ballot = || VoteRequest { vote: Vote::new(4, 1), last: Some(log_id(3, 7)), transfer: true };
+    let vote_request = || VoteRequest { vote: Vote::new(4, 1), last: Some(log_id(3, 7)), transfer: true };
     vec![
-        Request::Append(Append { lane: 7, turn: 1, vote, previous: Some(log_id(2, 4)), committed: None, entries }),
-        Request::Vote(ballot()),
-        Request::PreVote(VoteRequest { last: None, ..ballot() }),
+        Request::Append(AppendRequest {
+            stream: 7,
+            sequence: 1,
+            vote,
+            previous: Some(log_id(2, 4)),
+            committed: None,
+            entries,
+        }),
+        Request::Vote(vote_request()),
+        Request::PreVote(VoteRequest { last: None, ..vote_request() }),
         Request::Transfer { from: vote, to: 3, last: None },
         Request::Snapshot { vote, offset: 1, total: 5, part: Bytes::from_static(b"part") },
         Request::Forward { epoch: Some(3), record: Bytes::from_static(b"record") },
         Request::ReadIndex,
-        Request::Change(Change::Add(info(4))),
-        Request::Change(Change::Replace { gone: 1, new: info(4) }),
-        Request::Change(Change::Remove(1)),
-        Request::Change(Change::Yield(None)),
+        Request::Change(MembershipChange::Add(info(4))),
+        Request::Change(MembershipChange::Replace { old: 1, new: info(4) }),
+        Request::Change(MembershipChange::Remove(1)),
+        Request::Change(MembershipChange::TransferLeader(None)),
         Request::Hash { index: 9 },
-        Request::Verdict { index: 9, hash: u128::MAX - 1 },
+        Request::MajorityHash { index: 9, hash: u128::MAX - 1 },
     ]
 }
 
-fn answers() -> Vec<Answer> {
+fn answers() -> Vec<Response> {
     let vote = Vote::new(3, 2);
     vec![
-        Answer::Appended,
-        Answer::AppendedPart(Some(log_id(1, 2))),
-        Answer::Conflict,
-        Answer::HigherVote(vote),
-        Answer::Voted { vote, granted: true, last: None },
-        Answer::Transferred { vote: Some(vote) },
-        Answer::SnapshotTaken { vote },
-        Answer::Forwarded { index: 7 },
-        Answer::NotTaken("no".into()),
-        Answer::Doubt("who knows".into()),
-        Answer::ReadIndex { index: 8 },
-        Answer::Changed { id: 3 },
-        Answer::Hash { hash: Some(5) },
-        Answer::Refused("no".into()),
-        Answer::Noted,
-        Answer::Removed,
+        Response::Appended,
+        Response::AppendedPart(Some(log_id(1, 2))),
+        Response::Conflict,
+        Response::HigherVote(vote),
+        Response::Voted { vote, granted: true, last: None },
+        Response::Transferred { vote: Some(vote) },
+        Response::SnapshotInstalled { vote },
+        Response::Forwarded { index: 7 },
+        Response::NotAccepted("no".into()),
+        Response::Unknown("who knows".into()),
+        Response::ReadIndex { index: 8 },
+        Response::Changed { id: 3 },
+        Response::Hash { hash: Some(5) },
+        Response::Refused("no".into()),
+        Response::Acknowledged,
+        Response::Removed,
     ]
 }
 
@@ -59,10 +66,10 @@ fn every_frame_reads_back() {
     for request in requests() {
         assert_eq!(decode_request(encode_request(&request)).as_ref(), Ok(&request));
     }
-    for answer in answers() {
-        assert_eq!(decode_answer(encode_answer(&answer)).as_ref(), Ok(&answer));
+    for response in answers() {
+        assert_eq!(decode_response(encode_response(&response)).as_ref(), Ok(&response));
     }
-    assert_eq!(vote_of(vote_bytes(&Vote::new(1, 2))), Ok(Vote::new(1, 2)));
+    assert_eq!(decode_vote(encode_vote(&Vote::new(1, 2))), Ok(Vote::new(1, 2)));
 }
 
 #[test]
@@ -77,19 +84,19 @@ fn a_cut_frame_and_a_longer_frame_are_refused() {
     }
     let mut other = encode_request(&Request::ReadIndex).to_vec();
     other[0] = VERSION + 1;
-    assert_eq!(decode_request(other.into()), Err(Malformed("it is of another version")));
+    assert_eq!(decode_request(other.into()), Err(Malformed("unsupported version")));
 }
 
 proptest! {
     #[test]
     fn no_bytes_make_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0u8..18) {
         let mut bytes = bytes;
-        let _ = (decode_request(bytes.clone().into()), decode_answer(bytes.clone().into()));
+        let _ = (decode_request(bytes.clone().into()), decode_response(bytes.clone().into()));
         if bytes.len() > 1 {
             bytes[0] = VERSION;
             bytes[1] = kind;
         }
-        let _ = (decode_request(bytes.clone().into()), decode_answer(bytes.into()));
+        let _ = (decode_request(bytes.clone().into()), decode_response(bytes.into()));
     }
 
     #[test]

@@ -10,7 +10,7 @@ fn device(seed: u64) -> (World, Device) {
 
 /// Lets the time pass that the disk is owed.
 fn pay(world: &World, disk: &Arc<dyn Disk>) {
-    let owed = disk.owed();
+    let owed = disk.simulated_latency();
     world.spawn_on(Node(1), "owner", async move { rt::sleep(owed).await });
     world.run(Nanos::MAX / 4, |_| false);
 }
@@ -18,7 +18,7 @@ fn pay(world: &World, disk: &Arc<dyn Disk>) {
 #[test]
 fn the_twin_passes_the_exam() {
     let (_world, device) = device(1);
-    store::disk::contract_tests::exam(&mut || device.open());
+    store::disk::contract_tests::run(&mut || device.open());
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn full_read_only_stalled_flipped_and_lying_disks() {
     pay(&world, &disk);
     device.stall(world.time() + 5_000_000_000);
     disk.sync("f").expect("healthy");
-    assert!(disk.owed() >= Duration::from_secs(5));
+    assert!(disk.simulated_latency() >= Duration::from_secs(5));
     assert!(device.flip());
     assert_ne!(disk.read_at("f", 0, 9), Ok(b"123".to_vec()));
     device.lie(true);

@@ -1,4 +1,5 @@
-//! Random voyages: entries of commands over a few keys, so that conditions hold and fail, objects come, change, go, and are retried.
+//! Generates random logs over a few keys, so that conditions hold and fail, objects are created, changed and deleted,
+//! and commands are retried.
 #![allow(dead_code, reason = "each test file uses its own part")]
 use api::command::{Change, Command, CommandId, Condition, Entry, Write};
 use api::object::Body;

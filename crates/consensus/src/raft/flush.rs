@@ -1,0 +1,64 @@
+//! Group commit. One thread flushes all appended entries and notifies their callers; entries that arrive meanwhile form
+//! the next batch. It uses no timer, and a slow disk blocks only this thread.
+use crate::raft::types::Types;
+use openraft::storage::IOFlushed;
+use std::io;
+use std::sync::Arc;
+use store::log::Log;
+use store::work_queue::WorkQueue;
+use tokio::sync::oneshot;
+
+/// A caller to notify when all earlier appends are durable.
+pub(crate) enum FlushWaiter {
+    Append(IOFlushed<Types>),
+    /// A flush without a caller. Only an injected bug uses it.
+    NoCaller,
+    Caller(oneshot::Sender<io::Result<()>>),
+}
+
+impl FlushWaiter {
+    fn complete(self, result: Result<(), &str>) {
+        let result = result.map_err(io::Error::other);
+        match self {
+            Self::Append(callback) => callback.io_completed(result),
+            Self::NoCaller => {}
+            // The caller may have stopped.
+            Self::Caller(caller) => drop(caller.send(result)),
+        }
+    }
+}
+
+/// The callers that wait for the next flush.
+pub(crate) type FlushQueue = WorkQueue<FlushWaiter>;
+
+/// Registers a caller for the next flush. If the disk has failed, the caller gets the error at once.
+pub(crate) fn wait(queue: &FlushQueue, waiting: FlushWaiter) {
+    if let Err((waiting, error)) = queue.push(waiting) {
+        waiting.complete(Err(&error));
+    }
+}
+
+/// Flushes until the queue is closed. `broken` is called once if the disk fails; after that everything fails.
+pub(crate) async fn run(queue: Arc<FlushQueue>, log: Log, broken: Box<dyn Fn(&str) + Send>) {
+    loop {
+        let waiting = queue.next().await;
+        let last = waiting.is_empty();
+        let result = log.flush();
+        let latency = log.simulated_latency();
+        if !latency.is_zero() {
+            rt::sleep(latency).await;
+        }
+        match result {
+            Ok(()) => waiting.into_iter().for_each(|waiting| waiting.complete(Ok(()))),
+            Err(error) => {
+                let error = error.to_string();
+                broken(&error);
+                let more = queue.fail(&error);
+                waiting.into_iter().chain(more).for_each(|waiting| waiting.complete(Err(&error)));
+            }
+        }
+        if last {
+            return;
+        }
+    }
+}
