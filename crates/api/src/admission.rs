@@ -1,11 +1,13 @@
 //! Kubernetes' admission: what a cluster makes of a new or changed object before it is kept, and what it refuses. Here stand the plug-ins
 //! that hold for whatever is made, by clients or by controllers; those that ask who asks stand in the API server. Each is a function of the
 //! request, the object and one view: it reads no clock and changes nothing but the object that it is given.
+pub mod default_ingress_class;
 pub mod default_storage_class;
 pub mod default_toleration_seconds;
 #[cfg(test)]
 mod fake_cluster;
 pub mod limit_ranger;
+pub mod persistent_volume_claim_resize;
 pub mod pod_security;
 pub mod pod_topology_labels;
 pub mod priority;
@@ -13,13 +15,18 @@ pub mod request;
 pub mod runtime_class;
 pub mod service_account;
 pub mod storage_object_in_use_protection;
+pub mod taint_nodes_by_condition;
 #[cfg(test)]
 mod tests;
 
 use crate::kind::Kind;
+use crate::kinds;
+use crate::revision::Millis;
 use crate::status::Status;
-use request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plugin, UserInfo};
+use crate::user::UserInfo;
+use request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plugin};
 use serde_json::Value;
+use std::sync::LazyLock;
 
 /// The plug-ins that controllers' objects pass too, in Kubernetes' order.
 pub const SHARED: [&Plugin; 9] = [
@@ -33,6 +40,8 @@ pub const SHARED: [&Plugin; 9] = [
     &runtime_class::PLUGIN,
     &pod_topology_labels::PLUGIN,
 ];
+
+static CONTROLLER_MANAGER: LazyLock<UserInfo> = LazyLock::new(|| UserInfo::new("system:kube-controller-manager", &[]));
 
 /// The mutating pass: each plug-in in turn may complete the object.
 ///
@@ -66,6 +75,7 @@ pub fn validate(
 pub fn admit_controller_object(
     kind: &Kind,
     cluster: &dyn ObjectReader,
+    now: Millis,
     called: &str,
     object: &mut Value,
 ) -> Result<(), Status> {
@@ -76,12 +86,18 @@ pub fn admit_controller_object(
         subresource: "",
         namespace: &namespace,
         name: called,
-        user: UserInfo { name: "system:kube-controller-manager", groups: &[] },
+        user: &CONTROLLER_MANAGER,
+        from_loopback: false,
+        now,
         dry_run: false,
         old: None,
         cluster,
         may: &|_| true,
     };
+    let strategy = kinds::strategy(kind);
+    (strategy.reset_fields)(&request, object);
+    kinds::default(kind, object);
     admit(&SHARED, &request, object)?;
+    (strategy.prepare)(&request, object)?;
     validate(&SHARED, &request, object).map(|_| ())
 }

@@ -31,5 +31,6 @@ pub mod status;
 pub mod table;
 pub mod unimplemented;
 pub mod unstructured;
+pub mod user;
 pub mod validation;
 pub mod watch_event;

@@ -1,32 +1,30 @@
-//! Admission: Kubernetes' plug-ins in Kubernetes' order, each asked twice: first all may complete an object, then, when it is complete and
-//! valid, all may refuse it. The plug-ins themselves are pure and stand a file each: here those that ask who asks or concern only what
-//! clients do, in `api::admission` those that controllers' objects pass too.
+//! The admission chain. Every write passes the plug-ins twice: the mutating pass may change the object, and the validating pass sees
+//! the final, valid object. Most plug-ins are in `api::admission`; those here parse certificates or may read the log.
 pub mod certificates;
-pub mod default_ingress_class;
-pub mod join_token;
 pub mod namespace_lifecycle;
 pub mod node_restriction;
-pub mod persistent_volume_claim_resize;
-pub mod taint_nodes_by_condition;
 
 use crate::authorization;
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
-use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, UserInfo};
+use api::admission::request::{AdmissionRequest, Operation, Plugin};
 use api::admission::{
-    self as shared, default_storage_class, default_toleration_seconds, limit_ranger, pod_security, pod_topology_labels,
-    priority, runtime_class, service_account, storage_object_in_use_protection,
+    default_ingress_class, default_storage_class, default_toleration_seconds, limit_ranger,
+    persistent_volume_claim_resize, pod_security, pod_topology_labels, priority, runtime_class, service_account,
+    storage_object_in_use_protection, taint_nodes_by_condition,
 };
 use api::authorization::AuthorizationAttributes;
+use api::revision::Millis;
 use api::status::Status;
 use serde_json::Value;
 use store::view::View;
 
-/// The plug-ins that Kubernetes 1.35 turns on, in its order (`kubeapiserver/options/plugins.go`). `ResourceQuota` is the last of all: what
-/// it charges goes into the command itself (`quota.rs`). Policies and webhooks have their place between the last one here and that:
-/// the mutating ones end the first pass, the validating ones end the second.
+/// The plug-ins that Kubernetes 1.35 enables, in its order (`kubeapiserver/options/plugins.go`), and NodeRestriction, which comes early
+/// so that it sees an object before any plug-in changes it. ResourceQuota runs last and is not listed, because its charges are part of
+/// the command (`write/quota.rs`). Policies and webhooks belong at the end of each pass.
 const ORDER: &[&Plugin] = &[
     &namespace_lifecycle::PLUGIN,
+    &node_restriction::PLUGIN,
     &limit_ranger::PLUGIN,
     &service_account::PLUGIN,
     &taint_nodes_by_condition::PLUGIN,
@@ -44,55 +42,71 @@ const ORDER: &[&Plugin] = &[
     &pod_topology_labels::PLUGIN,
 ];
 
-/// One request on its way through the plug-ins.
+/// Builds the `AdmissionRequest` of one write, for the plug-ins and for the kind's strategy.
 pub struct AdmissionChain<'a> {
     pub call: &'a ResourceRequest,
     pub view: &'a View,
     pub operation: Operation,
     pub dry_run: bool,
-    /// The object as it is; `None` for a new one.
+    /// The stored object; `None` for a new one.
     pub old: Option<&'a Value>,
 }
 
-impl AdmissionChain<'_> {
-    /// The mutating pass.
+impl<'a> AdmissionChain<'a> {
+    /// The chain for an update of `old`, or for a create if there is none.
+    #[must_use]
+    pub fn new(call: &'a ResourceRequest, view: &'a View, dry_run: bool, old: Option<&'a Value>) -> Self {
+        let operation = if old.is_some() { Operation::Update } else { Operation::Create };
+        Self { call, view, operation, dry_run, old }
+    }
+
+    /// Runs the mutating pass.
     ///
     /// # Errors
-    /// The first refusal.
-    pub fn admit(&self, object: &mut Value) -> Result<(), Status> {
-        let name = self.name(object);
-        self.ask(&name, |request| shared::admit(ORDER, request, object))
+    /// The first plug-in's rejection.
+    pub fn mutate(&self, object: &mut Value) -> Result<(), Status> {
+        self.run(|admission, object| api::admission::admit(ORDER, admission, object), object)
     }
 
-    /// The validating pass; of a deletion `object` is the one that goes.
+    /// Runs the validating pass and returns its warnings. For a deletion, `object` is the stored object.
     ///
     /// # Errors
-    /// The first refusal.
-    pub fn validate(&self, object: &Value) -> Result<AdmissionResponse, Status> {
-        self.ask(&self.name(object), |request| shared::validate(ORDER, request, object))
+    /// The first plug-in's rejection.
+    pub fn validate(&self, object: &Value) -> Result<Vec<String>, Status> {
+        let response =
+            self.with_request(self.name(object), |admission| api::admission::validate(ORDER, admission, object));
+        Ok(response?.warnings)
     }
 
-    fn name(&self, object: &Value) -> String {
-        let named = self.call.target.name.as_str();
-        if named.is_empty() { metadata::text(object, "name").to_owned() } else { named.to_owned() }
+    /// Runs one step that changes the object, such as a function of its strategy.
+    pub fn run<T>(&self, step: impl FnOnce(&AdmissionRequest<'_>, &mut Value) -> T, object: &mut Value) -> T {
+        let name = self.name(object).to_owned();
+        self.with_request(&name, |admission| step(admission, object))
     }
 
-    fn ask<T>(&self, name: &str, pass: impl FnOnce(&AdmissionRequest<'_>) -> T) -> T {
-        let user = &self.call.user;
-        let may = |attempt: &AuthorizationAttributes<'_>| {
-            authorization::authorize_at(&self.call.room, self.view, user, attempt).is_ok()
+    fn name<'b>(&'b self, object: &'b Value) -> &'b str {
+        let in_url = self.call.target.name.as_str();
+        if in_url.is_empty() { metadata::text(object, "name") } else { in_url }
+    }
+
+    fn with_request<T>(&self, name: &str, step: impl FnOnce(&AdmissionRequest<'_>) -> T) -> T {
+        let call = self.call;
+        let authorize = |attributes: &AuthorizationAttributes<'_>| {
+            authorization::authorize_at(&call.room, self.view, &call.user, attributes).is_ok()
         };
-        pass(&AdmissionRequest {
+        step(&AdmissionRequest {
             operation: self.operation,
-            kind: &self.call.kind,
-            subresource: &self.call.target.subresource,
-            namespace: &self.call.target.namespace,
+            kind: &call.kind,
+            subresource: &call.target.subresource,
+            namespace: &call.target.namespace,
             name,
-            user: UserInfo { name: &user.name, groups: &user.groups },
+            user: &call.user,
+            from_loopback: call.request.from.is_some_and(|from| from.to_canonical().is_loopback()),
+            now: Millis(rt::wall()),
             dry_run: self.dry_run,
             old: self.old,
             cluster: self.view,
-            may: &may,
+            may: &authorize,
         })
     }
 }

@@ -9,7 +9,6 @@ use crate::encoding::negotiation;
 use crate::http::request::{Content, Pieces, Response, Upgrade};
 use crate::limits::AUDIT_OBJECT_BYTES_MAX;
 use crate::request::context::RequestContext;
-use crate::rules;
 use crate::state::ServerState;
 use api::audit::{Level, Stage};
 use bytes::Bytes;
@@ -205,7 +204,7 @@ fn decoded(media: Option<&str>, bytes: &Bytes) -> Option<Value> {
     if bytes.is_empty() || bytes.len() > AUDIT_OBJECT_BYTES_MAX {
         return None;
     }
-    rules::decode_any(form(media), bytes).ok()
+    crate::encoding::decode::value(form(media), bytes).ok()
 }
 
 /// Unlike content negotiation, this also accepts the media types of patches.

@@ -15,11 +15,12 @@ pub mod token_request;
 pub mod token_secret;
 pub mod union;
 pub mod webhook;
+pub mod x509;
 
 use crate::authorization;
 use crate::http::request::Request;
-use crate::identity::User;
 use api::status::Status;
+use api::user::UserInfo;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use union::TokenAuthenticators;
@@ -29,7 +30,7 @@ use union::TokenAuthenticators;
 ///
 /// # Errors
 /// 400 for an unreadable credential header, 401 for missing or invalid credentials.
-pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> Result<User, Status> {
+pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> Result<UserInfo, Status> {
     for name in [AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL] {
         request.credentials(&name)?;
     }
@@ -38,7 +39,7 @@ pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> 
     }
     match by_token(chain, &request.headers).await? {
         Some(user) => Ok(user),
-        None if authorization::anonymous(path) => Ok(User::anonymous()),
+        None if authorization::anonymous(path) => Ok(UserInfo::anonymous()),
         None => Err(unauthorized()),
     }
 }
@@ -47,7 +48,7 @@ pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> 
 ///
 /// # Errors
 /// 401 for an invalid token.
-pub async fn by_token(chain: &TokenAuthenticators, headers: &HeaderMap) -> Result<Option<User>, Status> {
+pub async fn by_token(chain: &TokenAuthenticators, headers: &HeaderMap) -> Result<Option<UserInfo>, Status> {
     let Some(token) = bearer::token(headers) else { return Ok(None) };
     match chain.known(&token, &[]).await {
         Ok(Some(known)) => Ok(Some(known.user)),

@@ -5,11 +5,11 @@ pub mod history;
 pub mod node;
 pub mod rbac;
 
-use crate::identity::{MASTERS, User};
 use crate::read::consistency;
 use crate::state::ServerState;
 use api::authorization::AuthorizationAttributes;
 use api::status::{Status, qualified};
+use api::user::{MASTERS, UserInfo};
 use std::sync::Arc;
 use store::view::View;
 
@@ -34,7 +34,7 @@ pub fn health(path: &str) -> bool {
 /// Kubernetes' 403, or 503 if a denial cannot be confirmed.
 pub async fn authorize(
     room: &ServerState,
-    user: &User,
+    user: &UserInfo,
     attempt: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<str>, Status> {
     answer(room, user, attempt).await?.map_err(|why| refusal(user, attempt, &why))
@@ -47,7 +47,7 @@ pub async fn authorize(
 /// 503 if that read fails.
 pub async fn answer(
     room: &ServerState,
-    user: &User,
+    user: &UserInfo,
     attempt: &AuthorizationAttributes<'_>,
 ) -> Result<Result<Arc<str>, String>, Status> {
     let own = authorize_at(room, &room.member().view(), user, attempt);
@@ -64,7 +64,7 @@ pub async fn answer(
 pub fn authorize_at(
     room: &ServerState,
     view: &View,
-    user: &User,
+    user: &UserInfo,
     attempt: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<str>, String> {
     if user.in_group(MASTERS) || attempt.verb == "get" && health(attempt.path) {
@@ -84,7 +84,7 @@ pub fn authorize_at(
 
 /// 403 with Kubernetes' message.
 #[must_use]
-pub fn refusal(user: &User, attempt: &AuthorizationAttributes<'_>, reason: &str) -> Status {
+pub fn refusal(user: &UserInfo, attempt: &AuthorizationAttributes<'_>, reason: &str) -> Status {
     let more = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     if !attempt.path.is_empty() {
         let message = format!("forbidden: User {:?} cannot {} path {:?}{more}", user.name, attempt.verb, attempt.path);
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn refusals_are_in_the_words_of_kubernetes() {
-        let bob = User::new("bob", &[]);
+        let bob = UserInfo::new("bob", &[]);
         let list =
             AuthorizationAttributes { verb: "list", resource: "namespaces", ..AuthorizationAttributes::default() };
         let status = refusal(&bob, &list, "");

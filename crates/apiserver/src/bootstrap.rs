@@ -1,17 +1,17 @@
 //! Creates the objects that every cluster starts with: RBAC roles and bindings, flow schemas, priority levels,
 //! namespaces, the Service `kubernetes`, priority classes and the ServiceCIDR. All functions are idempotent.
 use crate::http::request::{Content, Request};
-use crate::identity::{ADMINISTRATORS, User};
 use crate::limits::WRITE_ATTEMPTS;
 use crate::read::consistency;
 use crate::request::resource::MODIFIED;
 use crate::server::ApiServer;
-use crate::service::NETWORK;
 use crate::write::submit;
 use api::command::{Change, Condition, Write};
+use api::kinds::core::service::allocation::NETWORK;
 use api::object::key::Key;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, GROUP, bootstrap_policy};
 use api::status::Status;
+use api::user::{ADMINISTRATORS, UserInfo};
 use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};
 use store::view::View;
@@ -106,7 +106,7 @@ fn lacking(view: &View) -> Result<Vec<Write>, Status> {
 async fn post(server: &ApiServer, path: &str, object: &Value) -> Result<(), Status> {
     let uri = path.parse().map_err(|_| Status::internal("a bootstrap path is not a valid URI"))?;
     let body = object.to_string().into();
-    let (user, headers) = (Some(User::cluster()), HeaderMap::new());
+    let (user, headers) = (Some(UserInfo::cluster()), HeaderMap::new());
     let request = Request { method: Method::POST, uri, headers, body, user, from: None };
     let response = server.handle(request).await;
     if response.code.is_success() || response.code.as_u16() == 409 {

@@ -4,8 +4,8 @@ pub(crate) mod coalesce;
 pub mod request;
 pub mod websocket;
 
+use crate::authentication::x509;
 use crate::http::request::{Content, Duplex, Pieces, Request, Response};
-use crate::identity::User;
 use crate::limits::{
     BODY_READ_MAX, CONNECTIONS_MAX, GZIP_BYTES_MIN, HANDSHAKE_MAX, HEADER_BYTES_MAX, HEADER_READ_MAX, IDLE_MAX,
     PASSED_OVER_BYTES_MAX, PASSED_OVER_MAX, SHUTDOWN_MAX, STRANGE_BYTES_MAX, STRANGE_MAX, STREAMS_MAX,
@@ -13,6 +13,7 @@ use crate::limits::{
 use crate::server::ApiServer;
 use api::limits::REQUEST_BYTES_MAX;
 use api::status::Status;
+use api::user::UserInfo;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
@@ -205,7 +206,7 @@ async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, 
         Some(Err(why)) => return tracing::debug!(%peer, %why, "TLS handshake failed"),
         None => return tracing::debug!(%peer, "TLS handshake timed out"),
     };
-    let user = stream.get_ref().1.peer_certificates().and_then(|chain| User::from_certificate(chain.first()?));
+    let user = stream.get_ref().1.peer_certificates().and_then(|chain| x509::user(chain.first()?));
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
         return exchange(Box::new(stream), peer, user, &api).await;
     }
@@ -215,7 +216,7 @@ async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, 
 }
 
 /// Serves one connection until the client closes it, the server stops, or it is idle for too long.
-async fn exchange(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<User>, api: &ApiServer) {
+async fn exchange(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<UserInfo>, api: &ApiServer) {
     let used = Arc::new(Use::default());
     let (server, counted) = (api.clone(), used.clone());
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
@@ -287,7 +288,7 @@ impl Use {
 
 async fn serve(
     api: &ApiServer,
-    user: Option<User>,
+    user: Option<UserInfo>,
     peer: SocketAddr,
     mut incoming: hyper::Request<Incoming>,
 ) -> hyper::Response<Answer> {

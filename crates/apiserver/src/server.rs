@@ -4,13 +4,12 @@ use crate::authorization::attributes::{self, demanded};
 use crate::authorization::history;
 use crate::authorization::{self, authorize};
 use crate::encoding::negotiation::{Offer, ResponseFormat, form, routed};
-use crate::encoding::{decode, object, pretty};
+use crate::encoding::{object, pretty};
 use crate::filters::max_in_flight::InFlightGuard;
 use crate::filters::{impersonation, timeout};
 use crate::handlers::non_resource;
 use crate::handlers::{binding, eviction, reviews, scale, token};
 use crate::http::request::{Arriving, Request, Response};
-use crate::identity::User;
 use crate::limits::REQUEST_MAX;
 use crate::read::consistency;
 use crate::read::{get, list, watch};
@@ -19,13 +18,14 @@ use crate::request::info::{self, RequestInfo, Route};
 use crate::request::options::{Parameters, list_options};
 use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
 use crate::state::{ServerConfig, ServerState};
-use crate::verbs::{create, delete, patch, update};
+use crate::write;
 use crate::write::delete_collection;
 use crate::{authentication, streams};
 use api::as_of::Moment;
 use api::authorization::AuthorizationAttributes;
 use api::kind::Kind;
 use api::status::Status;
+use api::user::UserInfo;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use hyper::Method;
@@ -81,7 +81,7 @@ impl ApiServer {
 
     /// Whether `user` may do it, as far as `view` says: for who decides by permissions and is no request.
     #[must_use]
-    pub fn may(&self, view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> bool {
+    pub fn may(&self, view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> bool {
         authorization::authorize_at(&self.room, view, user, attempt).is_ok()
     }
 
@@ -240,19 +240,19 @@ impl ApiServer {
         &self,
         trail: &RequestContext,
         path: &str,
-        user: &User,
+        user: &UserInfo,
         past: bool,
     ) -> Result<Option<InFlightGuard>, Status> {
         // Probes are let in at any time: a crowded server is not a dead one.
         let counted = (past || !trail.long_running()) && !authorization::anonymous(path);
-        let place = counted.then(|| self.room.flight.enter(trail.mutating(), user.operates())).transpose()?;
+        let place = counted.then(|| self.room.flight.enter(trail.mutating(), user.is_administrator())).transpose()?;
         // Those that wait have their places, so that they are no more than may be in flight.
         audit::held(&self.room, trail).await;
         Ok(place)
     }
 
     /// Who asks, and in whose name.
-    async fn user(&self, request: &Request, path: &str, trail: &mut RequestContext) -> Result<User, Status> {
+    async fn user(&self, request: &Request, path: &str, trail: &mut RequestContext) -> Result<UserInfo, Status> {
         let user = trail.user.insert(authentication::who(&self.room.chain, request, path).await?);
         trail.acts_as = impersonation::impersonated_user(&self.room, user, request).await?;
         Ok(trail.acts_as.as_ref().unwrap_or(user).clone())
@@ -300,7 +300,7 @@ fn known(room: &ServerState, view: &View, target: &RequestInfo) -> Option<Arc<Ki
 /// A request whose path and query are read, and who sent it.
 struct Parsed<'a> {
     request: Request,
-    user: User,
+    user: UserInfo,
     /// Without the moment.
     path: &'a str,
     query: Parameters,
@@ -311,7 +311,7 @@ struct Parsed<'a> {
 /// A request that is authorized, and whose kind is known.
 struct Ask {
     request: Request,
-    user: User,
+    user: UserInfo,
     target: Arc<RequestInfo>,
     kind: Arc<Kind>,
     query: Parameters,
@@ -360,10 +360,7 @@ async fn object(call: ResourceRequest, verb: &str) -> Result<Response, Status> {
     }
     if !call.kind.stored() {
         return match (verb, &*call.kind.kind) {
-            ("create", "Binding") => {
-                let named = decode::plain(&call.request)?.unwrap_or_default();
-                binding::bind(&call, crate::write::metadata::text(&named, "name")).await
-            }
+            ("create", "Binding") => binding::bind(&call).await,
             ("create", _) => reviews::review(&call).await,
             _ => Err(not_allowed()),
         };
@@ -378,10 +375,10 @@ async fn object(call: ResourceRequest, verb: &str) -> Result<Response, Status> {
             let options = list_options(&call.query, true)?;
             watch::watch(call, &options).await
         }
-        "create" => create::create(&call).await,
-        "update" if !call.target.name.is_empty() => update::update(&call).await,
-        "patch" if !call.target.name.is_empty() => patch::patch(&call).await,
-        "delete" => delete::delete(&call).await,
+        "create" => write::create(&call).await,
+        "update" if !call.target.name.is_empty() => write::update(&call).await,
+        "patch" if !call.target.name.is_empty() => write::patch(&call).await,
+        "delete" => write::delete(&call).await,
         "deletecollection" => delete_collection::delete_collection(&call).await,
         _ => Err(not_allowed()),
     }
@@ -393,14 +390,14 @@ async fn subresource(call: ResourceRequest, verb: &str) -> Result<Response, Stat
         return Err(no_resource());
     }
     match (name, verb) {
-        ("scale", "get" | "update" | "patch") => scale::scale(call).await,
-        ("binding", "create") => binding::bind(&call, &call.target.name).await,
+        ("scale", "get" | "update" | "patch") => scale::scale(&call).await,
+        ("binding", "create") => binding::bind(&call).await,
         ("token", "create") => token::request(&call).await,
         ("eviction", "create") => eviction::evict(&call).await,
         _ if streams::is(&call.target) => streams::stream(call).await,
-        (_, "get") if update::writable(&call.kind, name, "get") => get::get(&call).await,
-        (_, "update") if update::writable(&call.kind, name, "update") => update::update(&call).await,
-        (_, "patch") if update::writable(&call.kind, name, "patch") => patch::patch(&call).await,
+        (_, "get") if write::subresource::supports(&call.kind, name, "get") => get::get(&call).await,
+        (_, "update") if write::subresource::supports(&call.kind, name, "update") => write::update(&call).await,
+        (_, "patch") if write::subresource::supports(&call.kind, name, "patch") => write::patch(&call).await,
         _ => Err(not_allowed()),
     }
 }

@@ -3,8 +3,8 @@
 use crate::serve;
 use crate::serve::{ask, ask_as};
 use api::audit::Policy;
+use api::user::UserInfo;
 use apiserver::audit::sink::{Audit, Sink};
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use bytes::Bytes;
@@ -121,9 +121,9 @@ async fn the_policy_says_what_is_remembered() {
     assert_eq!(kept.last()["responseStatus"]["status"], "Success");
 
     let unnamed = json!({"metadata": {"name": "b"}}).to_string();
-    let bob = ask_as(&server, Some(User::new("bob", &[])), "POST", MAPS, &[], unnamed).await;
+    let bob = ask_as(&server, Some(UserInfo::new("bob", &[])), "POST", MAPS, &[], unnamed).await;
     assert_eq!((bob.code, &kept.last()["objectRef"]["name"]), (403, &Value::Null), "its body was not read");
-    let bob = ask_as(&server, Some(User::new("bob", &[])), "GET", &format!("{MAPS}/a"), &[], "").await;
+    let bob = ask_as(&server, Some(UserInfo::new("bob", &[])), "GET", &format!("{MAPS}/a"), &[], "").await;
     assert_eq!((bob.code, &kept.last()["annotations"]["authorization.k8s.io/decision"]), (403, &json!("forbid")));
     let status = &kept.last()["responseStatus"];
     assert_eq!((&status["status"], &status["reason"]), (&json!("Failure"), &json!("Forbidden")));

@@ -2,8 +2,8 @@
 //! (`components/requests.txt`) under their own user names. The default roles must allow each request.
 
 use crate::serve;
+use api::user::UserInfo;
 use apiserver::http::request::Request;
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use hyper::{HeaderMap, Method};
 
@@ -33,7 +33,7 @@ async fn kubernetes_own_programs_get_what_they_ask() {
         if let Some(who) = line.strip_prefix("as ") {
             let names: Vec<&str> = who.split(' ').collect();
             let groups: Vec<&str> = names[1..].iter().copied().chain(["system:authenticated"]).collect();
-            user = Some(User::new(names[0], &groups));
+            user = Some(UserInfo::new(names[0], &groups));
             continue;
         }
         let mut parts = line.splitn(5, ' ');

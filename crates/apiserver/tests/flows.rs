@@ -1,7 +1,7 @@
 //! Flow schemas and priority levels: the defaults, their verbs, and the response headers that classify a request.
 
 use crate::serve::{Reply, alone, ask, ask_as};
-use apiserver::identity::User;
+use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ async fn a_request_is_told_its_schema_and_level() {
         (Some(schema), Some(level))
     }
     assert_eq!(told(&ask(&api, "GET", "/api/v1/pods", &[], "").await), both(&exempt));
-    let ann = || Some(User::new("ann", &[]));
+    let ann = || Some(UserInfo::new("ann", &[]));
     let refused = ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await;
     assert_eq!((refused.code, told(&refused)), (403, both(&other)));
     assert_eq!(told(&ask_as(&api, None, "GET", "/api/v1/pods", &[], "").await), (None, None), "nobody is of no flow");

@@ -2,7 +2,7 @@
 //! revisions, times, names) are ignored. Every remaining difference must be listed with its reason.
 
 use crate::serve::{Reply, alone, ask, ask_as};
-use apiserver::identity::User;
+use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -168,11 +168,11 @@ fn differences(at: &str, theirs: &Value, ours: &Value, found: &mut Vec<String>) 
 }
 
 /// The user of a recorded request.
-fn user(label: &str) -> Option<User> {
+fn user(label: &str) -> Option<UserInfo> {
     match label {
         "anonymous" => None,
-        _ if label.starts_with("impersonate forbidden") => Some(User::new("bob", &["system:authenticated"])),
-        _ => Some(User::new("admin", &["system:masters"])),
+        _ if label.starts_with("impersonate forbidden") => Some(UserInfo::new("bob", &["system:authenticated"])),
+        _ => Some(UserInfo::new("admin", &["system:masters"])),
     }
 }
 

@@ -92,7 +92,7 @@ fn rows() -> Vec<Row> {
         ("GET", "parameters", query(256), "", String::new(), 200, ""),
         ("GET", "parameters", query(257), "", String::new(), 400, "more than 256 query parameters"),
         ("DELETE", "options", ONE.into(), "", options(60_000), 409, "precondition"),
-        ("DELETE", "options", ONE.into(), "", options(64 * 1024), 413, "for what is no object"),
+        ("DELETE", "options", ONE.into(), "", options(64 * 1024), 413, "for options and subresources"),
     ]
 }
 
@@ -245,7 +245,7 @@ async fn code_of(server: &apiserver::server::ApiServer, path: &str, headers: &[(
         uri: path.parse().expect("a path"),
         headers: headers.collect(),
         body: bytes::Bytes::new(),
-        user: Some(apiserver::identity::User::new("admin", &["system:masters"])),
+        user: Some(api::user::UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
     serve::whole(server.handle(request).await).await.0

@@ -1,7 +1,7 @@
 //! Table tests of the Node authorizer and NodeRestriction, through the API.
 
 use crate::serve::{Reply, alone, ask, ask_as};
-use apiserver::identity::{AGENT, NODES, User};
+use api::user::{AGENT, NODES, UserInfo};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -9,8 +9,8 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const NODE_PATH: &str = "/api/v1/nodes";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 
-fn node(name: &str) -> User {
-    User::new(&format!("system:node:{name}"), &[NODES])
+fn node(name: &str) -> UserInfo {
+    UserInfo::new(&format!("system:node:{name}"), &[NODES])
 }
 
 async fn admin(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
@@ -19,7 +19,7 @@ async fn admin(server: &ApiServer, method: &str, path: &str, body: Value) -> Rep
     reply
 }
 
-async fn by(server: &ApiServer, who: &User, method: &str, path: &str, body: &Value) -> Reply {
+async fn by(server: &ApiServer, who: &UserInfo, method: &str, path: &str, body: &Value) -> Reply {
     let media = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
     let body = if body.is_null() { String::new() } else { body.to_string() };
     ask_as(server, Some(who.clone()), method, path, &[&format!("Content-Type: {media}")], body).await
@@ -148,7 +148,7 @@ async fn a_node_reads_what_its_pods_refer_to() {
             assert!(reply.code == 403 && told.contains(why), "{path}: {} {told}", reply.code);
         }
     }
-    let stranger = User::new("system:node:n1", &[]);
+    let stranger = UserInfo::new("system:node:n1", &[]);
     let reply = by(&server, &stranger, "GET", "/api/v1/namespaces/default/secrets/env-n1", &Value::Null).await;
     assert_eq!(reply.code, 403, "a name without the group is no node");
 }

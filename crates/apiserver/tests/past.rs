@@ -3,8 +3,8 @@
 use crate::serve;
 use crate::serve::clock::with_clock;
 use crate::serve::{Reply, alone, ask, ask_as};
+use api::user::UserInfo;
 use apiserver::http::request::{Content, Pieces, Request};
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
@@ -43,8 +43,8 @@ async fn with_roles() -> ApiServer {
 
 async fn by(api: &ApiServer, name: &str, method: &str, path: &str, body: &Value) -> Reply {
     let user = match name {
-        "root" => User::new("root", &["system:masters"]),
-        name => User::new(name, &["system:authenticated"]),
+        "root" => UserInfo::new("root", &["system:masters"]),
+        name => UserInfo::new(name, &["system:authenticated"]),
     };
     let body = if body.is_null() { String::new() } else { body.to_string() };
     ask_as(api, Some(user), method, path, &[], body).await
@@ -103,7 +103,7 @@ async fn a_request_is_authorized_before_anything_is_done_for_it() {
             reading.store(true, std::sync::atomic::Ordering::SeqCst);
             Ok(Bytes::from_static(br#"{"metadata": {"name": "m"}}"#))
         };
-        let user = Some(User::new(name, &["system:authenticated"]));
+        let user = Some(UserInfo::new(name, &["system:authenticated"]));
         let (method, uri, headers) = (Method::POST, MAPS.parse().expect("a path"), HeaderMap::new());
         let request = Request { method, uri, headers, body: Bytes::new(), user, from: None };
         assert_eq!(api.handle_with(request, body.boxed()).await.code.as_u16(), code);
@@ -221,7 +221,7 @@ async fn a_namespace_that_was_created_again_does_not_show_its_predecessor() {
 }
 
 async fn open(api: &ApiServer, path: &str) -> Pieces {
-    let user = Some(User::new("root", &["system:masters"]));
+    let user = Some(UserInfo::new("root", &["system:masters"]));
     let (method, uri, headers) = (Method::GET, path.parse().expect("a path"), HeaderMap::new());
     let response = api.handle(Request { method, uri, headers, body: Bytes::new(), user, from: None }).await;
     assert_eq!(response.code, 200, "{path}");
@@ -317,7 +317,7 @@ async fn forms_and_kinds_are_those_of_the_past() {
     let mut headers = HeaderMap::new();
     headers.insert("accept", "application/vnd.kubernetes.protobuf".parse().expect("a value"));
     let uri = format!("/asof/{before}/api/v1/namespaces").parse().expect("a path");
-    let user = Some(User::new("root", &["system:masters"]));
+    let user = Some(UserInfo::new("root", &["system:masters"]));
     let request = Request { method: Method::GET, uri, headers, body: Bytes::new(), user, from: None };
     let (code, _, body) = serve::whole(api.handle(request).await).await;
     assert!(code == 200 && body.starts_with(b"k8s\0"), "{code}");

@@ -2,8 +2,8 @@
 //! the pages of a list add up to the whole list; past revisions read as they were.
 
 use crate::serve::{alone, ask};
+use api::user::UserInfo;
 use apiserver::http::request::{Content, Request};
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use futures::{FutureExt as _, StreamExt as _};
 use proptest::prelude::*;
@@ -103,7 +103,7 @@ async fn told(api: &ApiServer, path: &str) -> Vec<Value> {
         uri: path.parse().expect("a path"),
         headers: hyper::HeaderMap::new(),
         body: bytes::Bytes::new(),
-        user: Some(User::new("admin", &["system:masters"])),
+        user: Some(UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
     let Content::Pieces(mut pieces) = api.handle(request).await.content else { panic!("{path} is no watch") };

@@ -2,8 +2,8 @@
 
 use crate::serve::{alone, ask, whole, with_pod};
 use api::codec::protobuf::parse;
+use api::user::UserInfo;
 use apiserver::http::request::Request;
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use hyper::{HeaderMap, Method};
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ async fn send(server: &ApiServer, method: &str, path: &str, accept: &str, conten
         uri: path.parse().expect("a path"),
         headers,
         body: body.to_owned().into(),
-        user: Some(User::new("admin", &["system:masters"])),
+        user: Some(UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
     let (code, headers, body) = whole(server.handle(request).await).await;

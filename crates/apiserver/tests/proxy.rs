@@ -254,7 +254,7 @@ async fn ports_are_carried_over_channels() {
             .header("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ==")
             .header("Sec-WebSocket-Protocol", "v4.channel.k8s.io");
         let (head, ()) = request.body(()).expect("a request").into_parts();
-        let user = Some(apiserver::identity::User::new("admin", &["system:masters"]));
+        let user = Some(api::user::UserInfo::new("admin", &["system:masters"]));
         apiserver::http::request::Request {
             method: head.method,
             uri: head.uri,

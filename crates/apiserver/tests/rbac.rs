@@ -2,8 +2,8 @@
 
 use crate::serve::{Reply, alone, ask, ask_as};
 use api::authorization::AuthorizationAttributes;
+use api::user::UserInfo;
 use apiserver::authorization::rbac::authorizer::RbacAuthorizer;
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -17,14 +17,14 @@ async fn admin(server: &ApiServer, method: &str, path: &str, body: Value) -> Rep
     ask(server, method, path, &JSON, body).await
 }
 
-async fn by(server: &ApiServer, who: &User, method: &str, path: &str, body: Value) -> Reply {
+async fn by(server: &ApiServer, who: &UserInfo, method: &str, path: &str, body: Value) -> Reply {
     let headers = if method == "PATCH" { MERGE } else { JSON };
     let body = if body.is_null() { String::new() } else { body.to_string() };
     ask_as(server, Some(who.clone()), method, path, &headers, body).await
 }
 
-fn user(name: &str) -> User {
-    User::new(name, &[])
+fn user(name: &str) -> UserInfo {
+    UserInfo::new(name, &[])
 }
 
 fn message(reply: &Reply) -> String {
@@ -404,7 +404,7 @@ async fn rules_reviews_tell_what_roles_give() {
     assert!(has(&reply.json()["status"], "*", "*"));
     let reply = by(&server, &user("ann"), "POST", &path, json!({"spec": {}})).await;
     assert_eq!((reply.code, message(&reply).as_str()), (400, "no namespace on request"));
-    let node = User::new("system:node:n1", &["system:nodes"]);
+    let node = UserInfo::new("system:node:n1", &["system:nodes"]);
     let reply = by(&server, &node, "POST", &path, json!({"spec": {"namespace": "b"}})).await;
     assert_eq!(reply.json()["status"]["incomplete"], true);
 }
@@ -458,7 +458,7 @@ mod compiled {
     enum Step {
         Put(&'static str, &'static str, &'static str, Value),
         Remove(&'static str, &'static str, &'static str),
-        Ask(Box<User>, [String; 5], Option<String>),
+        Ask(Box<UserInfo>, [String; 5], Option<String>),
     }
 
     fn pick(words: &'static [&'static str]) -> impl Strategy<Value = &'static str> {
@@ -523,7 +523,7 @@ mod compiled {
         );
         let ask = asks.prop_map(|(user, groups, what, namespace, path)| {
             let (verb, group, resource, subresource, name) = what;
-            let user = User { groups: groups.into_iter().map(Into::into).collect(), ..User::new(user, &[]) };
+            let user = UserInfo { groups: groups.into_iter().map(Into::into).collect(), ..UserInfo::new(user, &[]) };
             let mut words = [verb, group, resource, subresource, name].map(str::to_owned);
             words[1] = format!("{group}|{namespace}");
             Step::Ask(Box::new(user), words, path.map(str::to_owned))
@@ -538,7 +538,7 @@ mod compiled {
     }
 
     /// The reference implementation: scans every binding, subject and rule.
-    fn slowly(view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> bool {
+    fn slowly(view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> bool {
         let bound = |binding: &Value, namespace: &str| {
             binding["subjects"].as_array().into_iter().flatten().any(|subject| {
                 let name = subject["name"].as_str().unwrap_or_default();

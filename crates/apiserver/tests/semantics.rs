@@ -520,7 +520,7 @@ async fn a_node_touches_only_its_own_pods() {
             .into_iter()
             .collect(),
         body: r#"{"status": {"message": "m"}}"#.into(),
-        user: Some(apiserver::identity::User::new(&format!("system:node:{node}"), &["system:nodes"])),
+        user: Some(api::user::UserInfo::new(&format!("system:node:{node}"), &["system:nodes"])),
         from: None,
     };
     let (patch, delete) = (hyper::Method::PATCH, hyper::Method::DELETE);

@@ -2,8 +2,8 @@
 
 use crate::serve;
 use crate::serve::ask;
+use api::user::UserInfo;
 use apiserver::http::request::{Content, Duplex, Request};
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use apiserver::streams::nodes::{Nodes, PodStream, What};
@@ -107,7 +107,7 @@ async fn begin(
         let name = hyper::header::HeaderName::from_bytes(name.as_bytes()).expect("a name");
         map.append(name, value.parse().expect("a value"));
     }
-    let user = Some(User::new("admin", &["system:masters"]));
+    let user = Some(UserInfo::new("admin", &["system:masters"]));
     let request = Request {
         method,
         uri: path.parse().expect("a path"),

@@ -1,8 +1,8 @@
 //! Watch delivery: shared encoding, changed definitions, slow watchers, and server shutdown.
 
 use crate::serve::{alone, ask};
+use api::user::UserInfo;
 use apiserver::http::request::{Content, Pieces, Request};
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
@@ -32,7 +32,7 @@ async fn open(api: &ApiServer, path: &str, accept: &str) -> Pieces {
         uri: path.parse().expect("a path"),
         headers,
         body: Bytes::new(),
-        user: Some(User::new("admin", &["system:masters"])),
+        user: Some(UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
     let response = api.handle(request).await;

@@ -6,8 +6,8 @@ use crate::kubeconfig::{certificate, kubeconfig};
 use crate::limits::{ADMINISTRATORS_MAX, ENTER_PAUSE, KUBECONFIG_LEFT_MIN, KUBECONFIG_POLL};
 use crate::stop::Stop;
 use api::revision::Millis;
+use api::user::ADMINISTRATORS;
 use apiserver::bootstrap::has_administrators;
-use apiserver::identity::ADMINISTRATORS;
 use consensus::{Member, MemberInfo};
 use link::authority::{Authority, CertificateSubject, Identity};
 use link::renewal::expires;
@@ -110,7 +110,7 @@ mod tests {
         let moved = keep("10.0.0.2:0", 21);
         assert!(moved.contains("server: https://10.0.0.2:6443"), "the API is elsewhere");
         let (certificate, _) = certificate(&moved).expect("a certificate");
-        let user = apiserver::identity::User::from_certificate(&pem(&certificate)).expect("a user");
+        let user = apiserver::authentication::x509::user(&pem(&certificate)).expect("a user");
         assert!(user.in_group(ADMINISTRATORS) && !user.in_group("system:masters"));
         // A file of an earlier version, which holds for years, stays too.
         let mut old = authority.issue(&CertificateSubject::Member { name: "m1".into() }, now).expect("issues");

@@ -6,7 +6,7 @@ use api::authorization::AuthorizationAttributes;
 use api::command::{Change, Command, CommandId, Condition, Write};
 use api::object::Object;
 use api::revision::Millis;
-use apiserver::identity::User;
+use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -145,12 +145,12 @@ impl Certificates {
 }
 
 /// Who made the request: the API server wrote it down.
-fn asker(spec: &Value) -> User {
+fn asker(spec: &Value) -> UserInfo {
     let texts = |value: &Value| -> Vec<Box<str>> {
         value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
     };
     let extra = spec["extra"].as_object().into_iter().flatten();
-    User {
+    UserInfo {
         name: spec["username"].as_str().unwrap_or_default().into(),
         uid: spec["uid"].as_str().unwrap_or_default().into(),
         groups: texts(&spec["groups"]),

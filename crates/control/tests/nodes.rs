@@ -2,8 +2,8 @@
 use api::command::{Change, Command, CommandId, Condition, Write};
 use api::object::key::Key as ObjectKey;
 use api::revision::{Millis, Revision};
+use api::user::AGENT;
 use apiserver::authentication::signer::Signer;
-use apiserver::identity::{AGENT, User};
 use apiserver::streams::nodes::{Nodes as _, PodStream, What};
 use consensus::Member;
 use control::limits::{NODE_GRACE, NODE_POLL};
@@ -174,7 +174,8 @@ async fn a_deleted_node_is_not_registered_again() {
     };
     assert!(!node_is_due(&pem, now), "it holds for days, and makes no Node");
     let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
-    let user = User::from_certificate(&api::format::base64::decode(&base64).expect("base64")).expect("a user");
+    let user =
+        apiserver::authentication::x509::user(&api::format::base64::decode(&base64).expect("base64")).expect("a user");
     assert!(user.extra.contains_key(AGENT), "the API server knows it too");
     let node = ObjectKey::new("nodes", "", "n1");
     write(&member, Write { key: node.clone(), condition: Condition::Exists, change: Change::Delete }).await;

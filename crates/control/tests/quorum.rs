@@ -177,7 +177,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
         uri: "/api/v1/namespaces?resourceVersion=0".parse().expect("a path"),
         headers: Default::default(),
         body: Default::default(),
-        user: Some(apiserver::identity::User::new("admin", &["system:masters"])),
+        user: Some(api::user::UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
     assert_eq!(service.handle(request).await.code, 503, "not even what need not be new");

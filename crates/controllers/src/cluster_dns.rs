@@ -7,6 +7,7 @@ use crate::framework::objects::admit;
 use crate::framework::writes::{create, remove, replace};
 use api::command::Write;
 use api::decision::Decision;
+use api::kinds::core::service::allocation;
 use api::object::Object;
 use api::object::key::Key;
 use api::unstructured::{at, text};
@@ -104,9 +105,7 @@ fn found(view: &View) -> Vec<Write> {
     if admit(view, SERVICES, NAME, &mut value).is_err() {
         return Vec::new();
     }
-    let labels = json!({"ipaddress.kubernetes.io/ip-family": "IPv4", "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"});
-    let address = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": {"name": ADDRESS, "labels": labels},
-        "spec": {"parentRef": parent}});
+    let address = allocation::record(&Key::new(ADDRESSES, "", ADDRESS), NAMESPACE, NAME);
     let claimed = if claim.is_none() { create(ADDRESSES, &address) } else { None };
     claimed.into_iter().chain(create(SERVICES, &value)).collect()
 }

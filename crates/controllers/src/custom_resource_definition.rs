@@ -7,6 +7,7 @@ use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
 use api::decision::Decision;
+use api::kinds::apiextensions::custom_resource_definition::FINALIZER;
 use api::kinds::apiextensions::custom_resource_definition::names::{self, AcceptedNames};
 use api::object::Object;
 use api::object::key::Key;
@@ -17,7 +18,6 @@ use store::context::Context;
 use store::view::View;
 
 const RESOURCE: &str = "customresourcedefinitions.apiextensions.k8s.io";
-const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "definition", keys, all, decide };
 

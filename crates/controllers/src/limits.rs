@@ -32,8 +32,6 @@ pub const FINISHED_PODS_KEPT: usize = 12_500;
 /// Seconds a pod without a toleration of its own stays on a node that is not ready or unreachable
 /// (Kubernetes' `DefaultTolerationSeconds` admission).
 pub const EVICTION_SECONDS: i64 = 300;
-/// The default of `terminationGracePeriodSeconds`.
-pub const GRACE_SECONDS: i64 = 30;
 /// The default of `revisionHistoryLimit`.
 pub const REVISION_HISTORY: usize = 10;
 /// The default of `progressDeadlineSeconds`.

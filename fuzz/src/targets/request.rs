@@ -1,7 +1,7 @@
 //! Fuzzes an in-process API server with whole requests: `METHOD PATH`, headers, an empty line, the body. No request may
 //! panic.
+use api::user::UserInfo;
 use apiserver::http::request::{Content, Pieces, Request};
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use bytes::Bytes;
@@ -59,7 +59,7 @@ fn read(bytes: &[u8]) -> Option<Request> {
         let (name, value) = header.split_once(": ")?;
         headers.append(name.parse::<HeaderName>().ok()?, HeaderValue::from_str(value).ok()?);
     }
-    let user = (!headers.contains_key("x-nobody")).then(|| User::new("admin", &["system:masters"]));
+    let user = (!headers.contains_key("x-nobody")).then(|| UserInfo::new("admin", &["system:masters"]));
     Some(Request { method, uri, headers, body: Bytes::copy_from_slice(rest), user, from: None })
 }
 

@@ -1,10 +1,11 @@
 //! A cluster of a few objects, for tests of plug-ins.
-use super::request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plugin, UserInfo};
+use super::request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plugin};
 use super::{admit, validate};
 use crate::kind::Kind;
 use crate::object::{Object, Uid};
 use crate::revision::{Millis, Revision};
 use crate::status::Status;
+use crate::user::UserInfo;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -56,7 +57,9 @@ impl FakeCluster {
             subresource,
             namespace: &namespace,
             name: &name,
-            user: UserInfo { name: "bob", groups: &[] },
+            user: &UserInfo::new("bob", &[]),
+            from_loopback: false,
+            now: Millis(0),
             dry_run: false,
             old,
             cluster: self,

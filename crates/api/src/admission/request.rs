@@ -2,7 +2,9 @@
 use crate::authorization::AuthorizationAttributes;
 use crate::kind::Kind;
 use crate::object::Object;
+use crate::revision::Millis;
 use crate::status::Status;
+use crate::user::UserInfo;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,13 +17,6 @@ pub enum Operation {
     Delete,
     /// Exec, attach, port-forward, proxy.
     Connect,
-}
-
-/// Who asks.
-#[derive(Clone, Copy, Debug)]
-pub struct UserInfo<'a> {
-    pub name: &'a str,
-    pub groups: &'a [Box<str>],
 }
 
 /// One view of the cluster.
@@ -41,7 +36,10 @@ pub struct AdmissionRequest<'a> {
     pub namespace: &'a str,
     /// Empty while the name is not drawn yet.
     pub name: &'a str,
-    pub user: UserInfo<'a>,
+    pub user: &'a UserInfo,
+    /// Whether the client runs on the API server's machine.
+    pub from_loopback: bool,
+    pub now: Millis,
     pub dry_run: bool,
     /// The object as it is; `None` for a new one.
     pub old: Option<&'a Value>,

@@ -1,5 +1,6 @@
 //! Custom kinds: the strategy that they all share, and the `Kind` of each version that a CustomResourceDefinition
 //! serves.
+use crate::admission::request::AdmissionRequest;
 use crate::kind::{DeleteReturns, Kind, PrinterColumn, ScalePaths, Schema, Subresource};
 use crate::kinds::names::builtin;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
@@ -18,7 +19,9 @@ pub const STRATEGY: Strategy = Strategy {
     unqualified_finalizers: true,
     validate_create: |kind, object, errors| validate(kind, None, object, errors),
     validate_update,
-    subresources: &[SubresourceStrategy { validate_update, ..SubresourceStrategy::STATUS }],
+    subresources: &[SubresourceStrategy { validate_update, metadata: &[], ..SubresourceStrategy::STATUS }],
+    generation: true,
+    prepare: |request, _| check_not_terminating(request),
     ..Strategy::NONE
 };
 
@@ -176,6 +179,16 @@ fn columns(source: &Value) -> Vec<PrinterColumn> {
             json_path: text(column, "jsonPath").into(),
         })
         .collect()
+}
+
+/// Rejects a new object while its CustomResourceDefinition is being deleted.
+fn check_not_terminating(request: &AdmissionRequest<'_>) -> Result<(), Status> {
+    let definition =
+        || request.cluster.get("customresourcedefinitions.apiextensions.k8s.io", "", &request.kind.resource);
+    if request.old.is_some() || definition().is_none_or(|definition| definition.facet.deleting.is_none()) {
+        return Ok(());
+    }
+    Err(Status::new(405, "MethodNotAllowed", "create not allowed while custom resource definition is terminating"))
 }
 
 #[cfg(test)]

@@ -1,8 +1,12 @@
 //! `Strategy`: the behavior of one kind, as a struct of pure functions (Kubernetes: `pkg/registry/*/*/strategy.go`).
 //! Each kind fills it in and takes the remaining fields from `Strategy::NONE`.
+use crate::admission::request::{AdmissionRequest, ObjectReader};
 use crate::kind::Kind;
 use crate::kinds::selectable_fields::SelectableField;
+use crate::object::key::Key;
 use crate::quantity::Amounts;
+use crate::revision::Millis;
+use crate::status::{Cause, Status};
 use crate::table::column::Column;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -13,6 +17,10 @@ use std::borrow::Cow;
 pub type Validate = fn(&Kind, &Value, &mut FieldErrors);
 /// Validates the change from the old object (first) to the new one (second).
 pub type ValidateUpdate = fn(&Kind, &Value, &Value, &mut FieldErrors);
+/// Completes `spec` with unique values and returns those that the stored object does not have yet. The last argument gives random numbers.
+pub type Allocate = fn(&AdmissionRequest<'_>, &mut Value, fn() -> u64) -> Result<Vec<Allocation>, Status>;
+/// Returns the objects to create together with the new object of this name.
+pub type InitialObjects = fn(&dyn ObjectReader, &str) -> Vec<(Key, Value)>;
 
 /// One strategy serves all versions of a storage resource. A function that takes a `Kind` receives the object in that
 /// version. Selectable fields, amounts, columns and quotas read the storage version.
@@ -23,6 +31,19 @@ pub struct Strategy {
     pub default: fn(&Kind, &mut Value),
     /// The fields that a status has before its first update: those that Kubernetes' encoder never omits.
     pub default_status: fn(&Kind) -> Value,
+    /// Whether a create keeps the client's status although the kind has `/status`.
+    pub status_on_create: bool,
+    /// Whether a PUT creates an object that does not exist.
+    pub create_on_update: bool,
+    /// Whether `metadata.generation` counts the changes outside metadata and status.
+    pub generation: bool,
+    /// Overwrites fields that the client may not set. Runs before defaults, managed fields and admission, on create and on an update of
+    /// the object itself or of its scale.
+    pub reset_fields: fn(&AdmissionRequest<'_>, &mut Value),
+    /// Kubernetes' `PrepareForCreate` and `PrepareForUpdate`. Runs between mutating admission and validation, but not for subresources.
+    pub prepare: fn(&AdmissionRequest<'_>, &mut Value) -> Result<(), Status>,
+    /// Runs on each update (old, new) after managed fields are recorded, so the client does not own the changes.
+    pub update_unmanaged_fields: fn(&Value, &mut Value),
     /// Returns the reasons why a name is invalid.
     pub validate_name: fn(&Kind, &str) -> Vec<String>,
     /// Whether any finalizer may lack a `domain/` prefix. Otherwise only the standard finalizers may.
@@ -33,6 +54,14 @@ pub struct Strategy {
     pub validate_create: Validate,
     /// Runs on each update of the object itself or of its scale, after `validate`.
     pub validate_update: ValidateUpdate,
+    /// The warnings for the client that writes this valid object.
+    pub warnings: fn(&Value) -> Vec<String>,
+    /// Runs after validation, and again after a conflict.
+    pub allocate: Option<Allocate>,
+    /// The keys of an object's allocations. They are deleted when the object no longer has them.
+    pub allocated_keys: fn(&Value) -> Vec<Key>,
+    pub initial_objects: InitialObjects,
+    pub delete: DeleteStrategy,
     /// The subresources that have rules of their own. `Kind::subresources` says which ones are served.
     pub subresources: &'static [SubresourceStrategy],
     /// A served version whose fields differ from those of the storage version.
@@ -54,11 +83,22 @@ impl Strategy {
         resource: "",
         default: |_, _| {},
         default_status: |_| Value::Null,
+        status_on_create: false,
+        create_on_update: false,
+        generation: false,
+        reset_fields: |_, _| {},
+        prepare: |_, _| Ok(()),
+        update_unmanaged_fields: |_, _| {},
         validate_name: |_, name| names::subdomain(name),
         unqualified_finalizers: false,
         validate: |_, _, _| {},
         validate_create: |_, _, _| {},
         validate_update: |_, _, _, _| {},
+        warnings: |_| Vec::new(),
+        allocate: None,
+        allocated_keys: |_| Vec::new(),
+        initial_objects: |_, _| Vec::new(),
+        delete: DeleteStrategy::NONE,
         subresources: &[],
         conversion: None,
         selectable_fields: &[],
@@ -79,13 +119,69 @@ impl Strategy {
 /// The rules for an update through a subresource such as `/status`.
 pub struct SubresourceStrategy {
     pub name: &'static str,
+    /// Copies the fields that the subresource may change from the request's body into a copy of the stored object.
+    pub copy_fields: fn(&AdmissionRequest<'_>, &Value, &mut Value),
+    /// The fields of the metadata that the subresource may change.
+    pub metadata: &'static [&'static str],
+    /// Restores fields of the old object (first) that the client may not change or omit. Runs after the fields are copied.
+    pub reset_fields: fn(&Value, &mut Value),
     /// Runs instead of `Strategy::validate` and `Strategy::validate_update`.
     pub validate_update: ValidateUpdate,
 }
 
 impl SubresourceStrategy {
-    pub const NONE: Self = Self { name: "", validate_update: |_, _, _, _| {} };
-    pub const STATUS: Self = Self { name: "status", ..Self::NONE };
+    pub const NONE: Self = Self {
+        name: "",
+        copy_fields: |_, _, _| {},
+        metadata: &[],
+        reset_fields: |_, _| {},
+        validate_update: |_, _, _, _| {},
+    };
+    pub const STATUS: Self = Self {
+        name: "status",
+        copy_fields: |_, requested, new| copy_field(requested, new, "status"),
+        metadata: &["annotations", "labels", "managedFields"],
+        ..Self::NONE
+    };
+    /// A `/status` that cannot change labels.
+    pub const STATUS_WITHOUT_LABELS: Self = Self { metadata: &["annotations", "managedFields"], ..Self::STATUS };
+}
+
+/// The rules for deleting an object.
+pub struct DeleteStrategy {
+    /// The reason why the object of this name cannot be deleted. As in Kubernetes, deleting the collection ignores it.
+    pub protection: fn(&str) -> Option<&'static str>,
+    /// The object's grace period, given the one that the client requested.
+    pub grace_seconds: fn(&Value, Option<u64>) -> u64,
+    /// Whether dependents are orphaned if the client names no propagation policy.
+    pub orphans_by_default: bool,
+    /// The warning for a client that names no propagation policy.
+    pub propagation_warning: Option<&'static str>,
+    /// Whether a finalizer outside `metadata.finalizers` blocks the removal.
+    pub is_blocked: fn(&Value) -> bool,
+    /// Runs after the deletion timestamp is set, with the current time.
+    pub mark_terminating: fn(&mut Value, Millis),
+}
+
+impl DeleteStrategy {
+    pub const NONE: Self = Self {
+        protection: |_| None,
+        grace_seconds: |_, _| 0,
+        orphans_by_default: false,
+        propagation_warning: None,
+        is_blocked: |_| false,
+        mark_terminating: |_, _| {},
+    };
+}
+
+/// A value that only one object may have, such as a cluster IP. The owner's command creates `object` if `key` does not exist.
+pub struct Allocation {
+    pub key: Key,
+    pub object: Value,
+    /// The server chose the value, so it may choose another after a conflict.
+    pub random: bool,
+    /// The error if the value is already allocated.
+    pub conflict: Cause,
 }
 
 /// Converts between one served group version and the storage version.
@@ -127,4 +223,13 @@ pub enum QuotaEvaluator {
         /// Adds the usage of one object.
         usage: fn(&Value, &mut Amounts),
     },
+}
+
+/// Gives `field` of `to` the value that it has in `from`, or removes it if it is missing or null there.
+pub(crate) fn copy_field(from: &Value, to: &mut Value, field: &str) {
+    let Some(fields) = to.as_object_mut() else { return };
+    match &from[field] {
+        Value::Null => fields.remove(field),
+        value => fields.insert(field.into(), value.clone()),
+    };
 }

@@ -1,9 +1,10 @@
-//! CertificateApproval, CertificateSigning and CertificateSubjectRestriction: who approves or signs a request for a certificate must be
-//! allowed to do that for its signer, and nobody gets the names of its administrators or of the cluster's own members by way of the API.
-use crate::identity::{ADMINISTRATORS, MASTERS};
+//! The admission plug-ins CertificateApproval, CertificateSigning and CertificateSubjectRestriction. Approving or
+//! signing a CertificateSigningRequest needs a permission for its signer. A request may not ask for an administrator
+//! group or a member's name.
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
+use api::user::{ADMINISTRATORS, MASTERS};
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
@@ -16,15 +17,15 @@ pub const SUBJECT: Plugin = Plugin { name: "CertificateSubjectRestriction", admi
 const REQUESTS: &str = "certificatesigningrequests.certificates.k8s.io";
 const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 
-/// The signer that the request is for, if it is changed through this subresource. It is that of the object as it was.
+/// The signer of the stored CertificateSigningRequest, if this is an update through `subresource`.
 fn signer<'a>(request: &AdmissionRequest<'a>, subresource: &str) -> Option<&'a str> {
     let concerns = &*request.kind.resource == REQUESTS && request.subresource == subresource;
     let old = request.old.filter(|_| concerns && request.operation == Operation::Update)?;
     Some(text(&old["spec"], "signerName"))
 }
 
-/// Whether the asker may do this for a signer, or for all of its domain.
-fn may(request: &AdmissionRequest<'_>, verb: &str, signer: &str) -> bool {
+/// Whether the user is authorized for `verb` on this signer, or on all signers of its domain.
+fn is_authorized(request: &AdmissionRequest<'_>, verb: &str, signer: &str) -> bool {
     let domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
     let also = AuthorizationAttributes {
         verb,
@@ -37,9 +38,9 @@ fn may(request: &AdmissionRequest<'_>, verb: &str, signer: &str) -> bool {
 
 fn approval(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     match signer(request, "approval") {
-        Some(signer) if !may(request, "approve", signer) => {
-            let why = format!("user not permitted to approve requests with signerName {signer:?}");
-            Err(request.forbidden(object, &why))
+        Some(signer) if !is_authorized(request, "approve", signer) => {
+            let reason = format!("user not permitted to approve requests with signerName {signer:?}");
+            Err(request.forbidden(object, &reason))
         }
         _ => Ok(()),
     }
@@ -48,9 +49,9 @@ fn approval(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionRes
 fn signing(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     let same = request.old.is_some_and(|old| old["status"]["certificate"] == object["status"]["certificate"]);
     match signer(request, "status") {
-        Some(signer) if !same && !may(request, "sign", signer) => {
-            let why = format!("user not permitted to sign requests with signerName {signer:?}");
-            Err(request.forbidden(object, &why))
+        Some(signer) if !same && !is_authorized(request, "sign", signer) => {
+            let reason = format!("user not permitted to sign requests with signerName {signer:?}");
+            Err(request.forbidden(object, &reason))
         }
         _ => Ok(()),
     }
@@ -61,52 +62,53 @@ fn subject(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResp
         return Ok(());
     }
     let client = text(&object["spec"], "signerName") == CLIENT_SIGNER;
-    match wanted(text(&object["spec"], "request")) {
+    match parse_subject(text(&object["spec"], "request")) {
         None if client => {
             Err(request.forbidden(object, "failed to parse CSR: PEM block type must be CERTIFICATE REQUEST"))
         }
-        Some(wanted) if wanted.reserved => {
-            let why = "names that begin with system:rutter: are reserved for members of the cluster";
-            Err(request.forbidden(object, why))
+        Some(subject) if subject.reserved => {
+            let reason = "names that begin with system:rutter: are reserved for members of the cluster";
+            Err(request.forbidden(object, reason))
         }
-        Some(wanted) if client => {
-            let Some(all) = wanted.groups.iter().find(|group| [MASTERS, ADMINISTRATORS].contains(&group.as_str()))
+        Some(subject) if client => {
+            let Some(all) = subject.groups.iter().find(|group| [MASTERS, ADMINISTRATORS].contains(&group.as_str()))
             else {
                 return Ok(());
             };
-            let why = format!("use of {CLIENT_SIGNER} signer with {all} group is not allowed");
-            Err(request.forbidden(object, &why))
+            let reason = format!("use of {CLIENT_SIGNER} signer with {all} group is not allowed");
+            Err(request.forbidden(object, &reason))
         }
         _ => Ok(()),
     }
 }
 
-/// What the subject of a request names.
-struct Wanted {
-    /// Its organizations.
+/// The subject of a PKCS #10 certificate request.
+struct RequestSubject {
+    /// The organizations.
     groups: Vec<String>,
-    /// It holds a name that only Rutter gives.
+    /// Whether it contains a name that is reserved for Rutter's components.
     reserved: bool,
 }
 
-/// `None` if it is no request.
-fn wanted(request: &str) -> Option<Wanted> {
+/// Parses base64-encoded PEM; `None` if it is not a certificate request.
+fn parse_subject(request: &str) -> Option<RequestSubject> {
     let pem = api::format::base64::decode(request)?;
     let (_, pem) = parse_x509_pem(&pem).ok()?;
     let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
     let subject = &request.certification_request_info.subject;
     let groups = subject.iter_organization().filter_map(|name| name.as_str().ok()).map(str::to_owned).collect();
-    Some(Wanted { groups, reserved: api::reserved_names::in_subject(subject.as_raw()) })
+    Some(RequestSubject { groups, reserved: api::reserved_names::in_subject(subject.as_raw()) })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::admission::request::UserInfo;
+    use api::revision::Millis;
+    use api::user::UserInfo;
     use serde_json::json;
 
-    /// What the three plug-ins say, for somebody who may do `verb` for `name` and nothing else.
-    fn ask(may: (&str, &str), subresource: &str, old: Option<&Value>, new: &Value) -> Result<(), String> {
+    /// Runs the three plug-ins for a user whose only permission is `may`: a verb and a signer name.
+    fn validate(may: (&str, &str), subresource: &str, old: Option<&Value>, new: &Value) -> Result<(), String> {
         let view = store::view::View::default();
         let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == REQUESTS).expect("the kind");
         let request = AdmissionRequest {
@@ -115,7 +117,9 @@ mod tests {
             subresource,
             namespace: "",
             name: "r",
-            user: UserInfo { name: "bob", groups: &[] },
+            user: &UserInfo::new("bob", &[]),
+            from_loopback: false,
+            now: Millis(0),
             dry_run: false,
             old,
             cluster: &view,
@@ -130,8 +134,8 @@ mod tests {
         let old = json!({"spec": {"signerName": "a.io/b"}, "status": {}});
         let signed = json!({"spec": {"signerName": "c.io/d"}, "status": {"certificate": "x"}});
         let refused = |what: &str| {
-            let told = format!("user not permitted to {what} requests with signerName \"a.io/b\"");
-            Err(format!("certificatesigningrequests.certificates.k8s.io \"r\" is forbidden: {told}"))
+            let detail = format!("user not permitted to {what} requests with signerName \"a.io/b\"");
+            Err(format!("certificatesigningrequests.certificates.k8s.io \"r\" is forbidden: {detail}"))
         };
         let table = [
             (("approve", "a.io/b"), "approval", &old, Ok(())),
@@ -143,7 +147,7 @@ mod tests {
             (("", ""), "", &signed, Ok(())),
         ];
         for (may, subresource, new, want) in table {
-            assert_eq!(ask(may, subresource, Some(&old), new), want, "{may:?} {subresource}");
+            assert_eq!(validate(may, subresource, Some(&old), new), want, "{may:?} {subresource}");
         }
     }
 
@@ -158,17 +162,17 @@ mod tests {
         let object = |signer: &str, pem: &str| json!({"spec": {"signerName": signer, "request": api::format::base64::encode(pem.as_bytes())}});
         let masters = request(MASTERS);
         for group in [MASTERS, ADMINISTRATORS] {
-            let told = ask(("", ""), "", None, &object(CLIENT_SIGNER, &request(group))).expect_err("refused");
+            let detail = validate(("", ""), "", None, &object(CLIENT_SIGNER, &request(group))).expect_err("refused");
             let want = format!("use of kubernetes.io/kube-apiserver-client signer with {group} group is not allowed");
-            assert!(told.ends_with(&want), "{told}");
+            assert!(detail.ends_with(&want), "{detail}");
         }
-        assert_eq!(ask(("", ""), "", None, &object("a.io/b", &masters)), Ok(()));
-        assert_eq!(ask(("", ""), "", None, &object(CLIENT_SIGNER, &request("crew"))), Ok(()));
-        assert!(ask(("", ""), "", None, &object(CLIENT_SIGNER, "nonsense")).is_err());
-        assert_eq!(ask(("", ""), "", None, &object("a.io/b", "nonsense")), Ok(()));
+        assert_eq!(validate(("", ""), "", None, &object("a.io/b", &masters)), Ok(()));
+        assert_eq!(validate(("", ""), "", None, &object(CLIENT_SIGNER, &request("crew"))), Ok(()));
+        assert!(validate(("", ""), "", None, &object(CLIENT_SIGNER, "nonsense")).is_err());
+        assert_eq!(validate(("", ""), "", None, &object("a.io/b", "nonsense")), Ok(()));
         for signer in [CLIENT_SIGNER, "kubernetes.io/kubelet-serving", "a.io/b"] {
-            let told = ask(("", ""), "", None, &object(signer, &request("system:rutter:member:m1")));
-            assert!(told.expect_err("refused").ends_with("are reserved for members of the cluster"), "{signer}");
+            let detail = validate(("", ""), "", None, &object(signer, &request("system:rutter:member:m1")));
+            assert!(detail.expect_err("refused").ends_with("are reserved for members of the cluster"), "{signer}");
         }
     }
 }

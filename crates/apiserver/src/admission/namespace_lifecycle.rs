@@ -1,4 +1,5 @@
-//! NamespaceLifecycle: nothing new comes into a namespace that is not there or is going, and some namespaces stay.
+//! The admission plug-in NamespaceLifecycle: rejects new objects in a missing or terminating namespace, and protects
+//! the system namespaces.
 use crate::read::consistency;
 use crate::request::resource::ResourceRequest;
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
@@ -8,21 +9,21 @@ use store::view::View;
 
 pub const PLUGIN: Plugin = Plugin { name: "NamespaceLifecycle", admit: None, validate: Some(validate) };
 
-/// Namespaces that nobody deletes.
-const KEPT: [&str; 3] = ["default", "kube-system", "kube-public"];
+/// Namespaces that cannot be deleted.
+const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
 
 fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
-    if request.is(Operation::Delete, "namespaces") && KEPT.contains(&request.name) {
+    if request.is(Operation::Delete, "namespaces") && IMMORTAL.contains(&request.name) {
         return Err(request.forbidden(object, "this namespace may not be deleted"));
     }
     Ok(())
 }
 
-/// The namespace of a new object must exist and not be going away. It is asked before all else, and the only one that may ask the log
-/// again: the namespace may have been made a moment ago, through another member.
+/// Checks that the namespace of a new object exists and is not terminating. This runs before the plug-ins, because it
+/// may need a linearizable read: the namespace may just have been created through another member.
 ///
 /// # Errors
-/// 404 or 403 in Kubernetes' words.
+/// 404 if the namespace does not exist, 403 if it is terminating.
 pub async fn check_namespace_active(call: &ResourceRequest, view: &View, name: &str) -> Result<(), Status> {
     let namespace = call.target.namespace.as_str();
     if namespace.is_empty() {
@@ -36,8 +37,8 @@ pub async fn check_namespace_active(call: &ResourceRequest, view: &View, name: &
     if found.facet.deleting.is_none() {
         return Ok(());
     }
-    let why = format!("unable to create new content in namespace {namespace} because it is being terminated");
-    let mut status = Status::forbidden(&call.kind.group, &call.kind.plural, name, &why);
+    let reason = format!("unable to create new content in namespace {namespace} because it is being terminated");
+    let mut status = Status::forbidden(&call.kind.group, &call.kind.plural, name, &reason);
     let message = format!("namespace {namespace} is being terminated");
     status.causes = vec![Cause { reason: "NamespaceTerminating", message, field: "metadata.namespace".into() }];
     Err(status)

@@ -1,101 +1,104 @@
-//! What a node may write of what it may reach (Kubernetes' admission plug-in NodeRestriction): itself, its own pods, and of both not what would
-//! draw other pods to it. It judges objects on their way into the log and changes none.
+//! The admission plug-in NodeRestriction: a node may write only its own Node, its own pods and a few related objects,
+//! and no field that would attract other pods. The plug-in never changes an object.
 pub mod addresses;
 mod labels;
 mod pods;
 
-use crate::identity::{AGENT, MASTERS, User};
-use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
-use api::object::Object;
+use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use api::status::Status;
+use api::user::{AGENT, MASTERS, UserInfo};
 use base64::Engine as _;
 use serde_json::Value;
 use store::view::View;
 use x509_parser::prelude::{FromDer, X509CertificationRequest};
 
+pub const PLUGIN: Plugin = Plugin { name: "NodeRestriction", admit: Some(admit), validate: Some(validate) };
+
 pub(crate) const LEASES: &str = "kube-node-lease";
 const OWN_LEASE: &str = "can only access node lease with the same name as the requesting node";
 const OWN_CSI_NODE: &str = "can only access CSINode with the same name as the requesting node";
-/// Who signs certificates of nodes.
+/// The signers of node certificates.
 const SIGNERS: [&str; 2] = ["kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"];
 
-/// The node that writes, if it is one.
-fn node(call: &ResourceRequest) -> Option<&str> {
-    restricted(&call.user)
+/// Checks creates and updates. As in Kubernetes, this is part of the mutating pass, so it comes before validation.
+fn admit(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {
+    let Some(node) = restricted_node(request.user) else { return Ok(()) };
+    let reason = match request.old {
+        None => check_create(request, node, object)?,
+        Some(old) => check_update(request, node, old, object),
+    };
+    forbid(request, reason)
 }
 
-fn restricted(user: &User) -> Option<&str> {
+/// Checks deletions and evictions, which have no mutating pass.
+fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
+    let deletes = request.operation == Operation::Delete || request.subresource == "eviction";
+    let Some(node) = restricted_node(request.user).filter(|_| deletes) else { return Ok(()) };
+    forbid(request, check_delete(request, node, object))
+}
+
+fn restricted_node(user: &UserInfo) -> Option<&str> {
     user.node().filter(|_| !user.in_group(MASTERS))
 }
 
-fn forbidden(call: &ResourceRequest, name: &str, why: &str) -> Status {
-    Status::forbidden(&call.kind.group, &call.kind.plural, name, why)
+fn forbid(request: &AdmissionRequest<'_>, reason: Option<String>) -> Result<(), Status> {
+    reason.map_or(Ok(()), |reason| {
+        Err(Status::forbidden(&request.kind.group, &request.kind.plural, request.name, &reason))
+    })
 }
 
-/// # Errors
-/// 403 for a new object that the node may not make; 404 if it has no Node yet.
-pub fn create(call: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
-    let Some(node) = node(call) else { return Ok(()) };
-    let name = metadata::text(new, "name");
-    let refuse = |why: &str| Err(forbidden(call, name, why));
-    match &*call.kind.resource {
-        "nodes" if call.user.extra.contains_key(AGENT) => {
-            refuse("Rutter's agents make their Node over link, with a join token")
+/// The reason why the node may not create the object. Fails with 404 for a mirror pod of a Node that does not exist.
+fn check_create(request: &AdmissionRequest<'_>, node: &str, new: &Value) -> Result<Option<String>, Status> {
+    let name = request.name;
+    Ok(match &*request.kind.resource {
+        "nodes" if request.user.extra.contains_key(AGENT) => {
+            Some("Rutter's agents make their Node over link, with a join token".into())
         }
-        "nodes" => match new_node(node, name, new).or_else(|| told(call, &Value::Null, new)) {
-            Some(why) => refuse(&why),
-            None => Ok(()),
-        },
-        "pods" => pods::create(view, node, new)?.map_or(Ok(()), |why| refuse(&why)),
-        "leases.coordination.k8s.io" => match lease(call, node, name) {
-            Some(why) => refuse(&why),
-            None => Ok(()),
-        },
-        "csinodes.storage.k8s.io" if name != node => refuse(OWN_CSI_NODE),
+        "nodes" => check_new_node(node, name, new).or_else(|| check_addresses(request, &Value::Null, new)),
+        "pods" => pods::check_create(request.cluster, node, new)?,
+        "leases.coordination.k8s.io" => check_lease(request, node, name),
+        "csinodes.storage.k8s.io" if name != node => Some(OWN_CSI_NODE.into()),
         "resourceslices.resource.k8s.io" if new["spec"]["nodeName"] != node => {
-            refuse("can only create ResourceSlice with the same NodeName as the requesting node")
+            Some("can only create ResourceSlice with the same NodeName as the requesting node".into())
         }
-        "certificatesigningrequests.certificates.k8s.io" => match certificate(node, new) {
-            Some(why) => refuse(&why),
-            None => Ok(()),
-        },
-        _ => Ok(()),
-    }
+        "certificatesigningrequests.certificates.k8s.io" => check_certificate_request(node, new),
+        _ => None,
+    })
 }
 
-/// Why the node may not make its own Node so, on whichever way it comes.
+/// The reason why `node` may not create this Node, over HTTPS or link.
 #[must_use]
-pub fn new_node(node: &str, name: &str, new: &Value) -> Option<String> {
+pub fn check_new_node(node: &str, name: &str, new: &Value) -> Option<String> {
     if name != node {
         return Some(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
     if new["spec"]["configSource"].is_object() {
         return Some(format!("node {node:?} is not allowed to create pods with a non-nil configSource"));
     }
-    if let Some(why) = range(node, &Value::Null, new) {
-        return Some(why);
+    if let Some(reason) = check_pod_cidr(node, &Value::Null, new) {
+        return Some(reason);
     }
     let labels = labels::forbidden(&new["metadata"]["labels"], &Value::Null);
     (!labels.is_empty()).then(|| format!("node {node:?} is not allowed to set the following labels: {labels}"))
 }
 
-/// Why the node may not report the addresses that are new in a status, its own or a pod's.
-fn told(call: &ResourceRequest, old: &Value, new: &Value) -> Option<String> {
-    let local = call.request.from.is_some_and(|from| from.to_canonical().is_loopback());
-    let known = addresses::objection(&old["status"], local).is_some();
-    addresses::objection(&new["status"], local).filter(|_| !known)
+/// The reason why the node may not report the addresses in a Node's or pod's status. A status that was already invalid
+/// passes.
+fn check_addresses(request: &AdmissionRequest<'_>, old: &Value, new: &Value) -> Option<String> {
+    let local = request.from_loopback;
+    let known = addresses::check_status(&old["status"], local).is_some();
+    addresses::check_status(&new["status"], local).filter(|_| !known)
 }
 
-fn lease(call: &ResourceRequest, node: &str, name: &str) -> Option<String> {
-    if call.target.namespace != LEASES {
+fn check_lease(request: &AdmissionRequest<'_>, node: &str, name: &str) -> Option<String> {
+    if request.namespace != LEASES {
         return Some(format!("can only access leases in the {LEASES:?} system namespace"));
     }
     (name != node).then(|| OWN_LEASE.to_owned())
 }
 
-/// Why a node may not ask for a certificate: it would name another.
-fn certificate(node: &str, request: &Value) -> Option<String> {
+/// The reason why the node may not request this certificate: it must have the node's own name.
+fn check_certificate_request(node: &str, request: &Value) -> Option<String> {
     let signer = request["spec"]["signerName"].as_str().unwrap_or_default();
     if !SIGNERS.contains(&signer) {
         return None;
@@ -114,36 +117,33 @@ fn common_name(request: &str) -> Option<String> {
     subject.iter_common_name().next()?.as_str().ok().map(str::to_owned)
 }
 
-/// # Errors
-/// 403 for a change that the node may not make.
-pub fn update(call: &ResourceRequest, old: &Value, new: &Value) -> Result<(), Status> {
-    let Some(node) = node(call) else { return Ok(()) };
-    let (name, subresource) = (call.target.name.as_str(), call.target.subresource.as_str());
-    let why = match (&*call.kind.resource, subresource) {
-        ("nodes", _) => changed_node(node, name, old, new).or_else(|| told(call, old, new)),
-        ("pods", "status") => pods::status(node, old, new).or_else(|| told(call, old, new)),
+/// The reason why the node may not make the change.
+fn check_update(request: &AdmissionRequest<'_>, node: &str, old: &Value, new: &Value) -> Option<String> {
+    let name = request.name;
+    match (&*request.kind.resource, request.subresource) {
+        ("nodes", _) => check_node_update(node, name, old, new).or_else(|| check_addresses(request, old, new)),
+        ("pods", "status") => pods::check_status(node, old, new).or_else(|| check_addresses(request, old, new)),
         ("pods", "") => {
             Some(format!("unexpected operation \"UPDATE\", node {node:?} can only create and delete mirror pods"))
         }
         ("pods", other) => {
             Some(format!("unexpected pod subresource {other:?}, only 'status' and 'eviction' are allowed"))
         }
-        ("persistentvolumeclaims", "status") => claim_status(node, old, new),
+        ("persistentvolumeclaims", "status") => check_claim_status(node, old, new),
         ("persistentvolumeclaims", _) => Some("may only update PVC status".into()),
-        ("leases.coordination.k8s.io", _) => lease(call, node, name),
+        ("leases.coordination.k8s.io", _) => check_lease(request, node, name),
         ("csinodes.storage.k8s.io", _) if name != node => Some(OWN_CSI_NODE.into()),
         _ => None,
-    };
-    why.map_or(Ok(()), |why| Err(forbidden(call, name, &why)))
+    }
 }
 
-/// Why the node may not change its own Node so, on whichever way it comes.
+/// The reason why `node` may not make this change to a Node, over HTTPS or link.
 #[must_use]
-pub fn changed_node(node: &str, name: &str, old: &Value, new: &Value) -> Option<String> {
+pub fn check_node_update(node: &str, name: &str, old: &Value, new: &Value) -> Option<String> {
     if name != node {
         return Some(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
-    let spec = |value: &Value, member: &str| match &value["spec"][member] {
+    let spec = |value: &Value, field: &str| match &value["spec"][field] {
         Value::Array(list) if list.is_empty() => Value::Null,
         other => other.clone(),
     };
@@ -154,8 +154,8 @@ pub fn changed_node(node: &str, name: &str, old: &Value, new: &Value) -> Option<
     if spec(old, "taints") != spec(new, "taints") {
         return Some(format!("node {node:?} is not allowed to modify taints"));
     }
-    if let Some(why) = range(node, old, new) {
-        return Some(why);
+    if let Some(reason) = check_pod_cidr(node, old, new) {
+        return Some(reason);
     }
     let owners = |value: &Value| value["metadata"]["ownerReferences"].as_array().cloned().unwrap_or_default();
     if owners(old) != owners(new) {
@@ -165,14 +165,14 @@ pub fn changed_node(node: &str, name: &str, old: &Value, new: &Value) -> Option<
     (!labels.is_empty()).then(|| format!("is not allowed to modify labels: {labels}"))
 }
 
-/// A node does not choose the addresses of its pods: the others send there what is meant for them.
-fn range(node: &str, old: &Value, new: &Value) -> Option<String> {
-    let changed = ["podCIDR", "podCIDRs"].into_iter().find(|member| old["spec"][*member] != new["spec"][*member])?;
+/// A node may not choose its pod CIDR, because other nodes route traffic by it.
+fn check_pod_cidr(node: &str, old: &Value, new: &Value) -> Option<String> {
+    let changed = ["podCIDR", "podCIDRs"].into_iter().find(|field| old["spec"][*field] != new["spec"][*field])?;
     Some(format!("node {node:?} is not allowed to set {changed}: the cluster chooses the range of its pods"))
 }
 
-/// Of a claim a node tells only how large it has become.
-fn claim_status(node: &str, old: &Value, new: &Value) -> Option<String> {
+/// A node may update only the resize status of a PersistentVolumeClaim.
+fn check_claim_status(node: &str, old: &Value, new: &Value) -> Option<String> {
     let rest = |value: &Value| {
         let mut value = value.clone();
         if let Some(meta) = value["metadata"].as_object_mut() {
@@ -180,26 +180,22 @@ fn claim_status(node: &str, old: &Value, new: &Value) -> Option<String> {
             meta.remove("managedFields");
         }
         if let Some(status) = value["status"].as_object_mut() {
-            for member in ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"] {
-                status.remove(member);
+            for field in ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"] {
+                status.remove(field);
             }
         }
         value
     };
-    let why =
+    let reason =
         || format!("node {node:?} is not allowed to update fields other than status.quantity and status.conditions");
-    (rest(old) != rest(new)).then(why)
+    (rest(old) != rest(new)).then(reason)
 }
 
-/// Before an object is deleted, by itself, with others, or evicted.
-///
-/// # Errors
-/// 403 for what is not the node's to delete.
-pub fn delete(call: &ResourceRequest, current: &Object) -> Result<(), Status> {
-    let Some(node) = node(call) else { return Ok(()) };
-    let name = &*current.key.name;
-    let elsewhere = || current.facet.field("spec.nodeName") != Some(node);
-    let why = match (&*call.kind.resource, call.target.subresource.as_str()) {
+/// The reason why the node may not delete or evict the object.
+fn check_delete(request: &AdmissionRequest<'_>, node: &str, object: &Value) -> Option<String> {
+    let name = request.name;
+    let elsewhere = || object["spec"]["nodeName"] != node;
+    match (&*request.kind.resource, request.subresource) {
         ("pods", "eviction") if elsewhere() => {
             Some(format!("node {node} can only evict pods with spec.nodeName set to itself"))
         }
@@ -208,25 +204,25 @@ pub fn delete(call: &ResourceRequest, current: &Object) -> Result<(), Status> {
         }
         ("nodes", _) if name != node => Some(format!("node {node:?} is not allowed to modify node {name:?}")),
         ("persistentvolumeclaims", _) => Some("may only update PVC status".into()),
-        ("leases.coordination.k8s.io", _) => lease(call, node, name),
+        ("leases.coordination.k8s.io", _) => check_lease(request, node, name),
         ("csinodes.storage.k8s.io", _) if name != node => Some(OWN_CSI_NODE.into()),
         ("resourceslices.resource.k8s.io", _) if elsewhere() => {
             Some("can only delete ResourceSlice with the same NodeName as the requesting node".into())
         }
         _ => None,
-    };
-    why.map_or(Ok(()), |why| Err(forbidden(call, name, &why)))
+    }
 }
 
-/// A node asks only for tokens that end with a pod of its own. `request` is a TokenRequest for the account `name`.
+/// A node may request only tokens that are bound to one of its pods. `request` is a TokenRequest for the service
+/// account `name`.
 ///
 /// # Errors
-/// 403 for any other token; 404 if the pod is not there.
-pub fn token(user: &User, view: &View, namespace: &str, name: &str, request: &Value) -> Result<(), Status> {
-    let Some(node) = restricted(user) else { return Ok(()) };
-    let refuse = |why: &str| Err(Status::forbidden("", "serviceaccounts", name, why));
+/// 403 for any other token; 404 if the pod does not exist.
+pub fn token(user: &UserInfo, view: &View, namespace: &str, name: &str, request: &Value) -> Result<(), Status> {
+    let Some(node) = restricted_node(user) else { return Ok(()) };
+    let refuse = |reason: &str| Err(Status::forbidden("", "serviceaccounts", name, reason));
     let bound = &request["spec"]["boundObjectRef"];
-    let text = |member: &str| bound[member].as_str().unwrap_or_default();
+    let text = |field: &str| bound[field].as_str().unwrap_or_default();
     if text("apiVersion") != "v1" || text("kind") != "Pod" || text("name").is_empty() {
         return refuse("node requested token not bound to a pod");
     }
@@ -263,13 +259,15 @@ mod tests {
             json!({"spec": {"signerName": signer, "request": request}})
         };
         let signer = SIGNERS[0];
-        assert_eq!(certificate("n1", &request("system:node:n1", signer)), None);
-        assert_eq!(certificate("n1", &request("admin", "kubernetes.io/kube-apiserver-client")), None);
+        assert_eq!(check_certificate_request("n1", &request("system:node:n1", signer)), None);
+        assert_eq!(check_certificate_request("n1", &request("admin", "kubernetes.io/kube-apiserver-client")), None);
         let want = "can only create a node CSR with CN=system:node:n1";
         for other in ["system:node:n2", "admin", "n1"] {
-            assert_eq!(certificate("n1", &request(other, signer)).as_deref(), Some(want), "{other}");
+            assert_eq!(check_certificate_request("n1", &request(other, signer)).as_deref(), Some(want), "{other}");
         }
         let broken = json!({"spec": {"signerName": signer, "request": "eA=="}});
-        assert!(certificate("n1", &broken).is_some_and(|why| why.starts_with("unable to parse csr")));
+        assert!(
+            check_certificate_request("n1", &broken).is_some_and(|reason| reason.starts_with("unable to parse csr"))
+        );
     }
 }

@@ -1,9 +1,9 @@
 //! The audit event (audit.k8s.io/v1), serialized directly from the request context.
 use crate::http::request::agent;
-use crate::identity::User;
 use crate::request::context::RequestContext;
 use api::audit::{Level, Stage};
 use api::revision::Millis;
+use api::user::UserInfo;
 use bytes::Bytes;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
@@ -83,7 +83,7 @@ pub(super) struct Answer {
 struct Empty {}
 
 /// Serializes as Kubernetes' `UserInfo`; as `{}` for an unauthenticated request.
-struct Shown<'a>(Option<&'a User>);
+struct Shown<'a>(Option<&'a UserInfo>);
 
 impl Serialize for Shown<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

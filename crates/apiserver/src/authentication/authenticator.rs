@@ -1,11 +1,11 @@
 //! The interface of bearer token authenticators (Kubernetes' `authenticator.Token`).
-use crate::identity::User;
+use api::user::UserInfo;
 use futures::future::BoxFuture;
 
 /// The user and audiences of a valid token. A token without audiences is valid for the API server's own audience.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenInfo {
-    pub user: User,
+    pub user: UserInfo,
     pub audiences: Vec<String>,
 }
 

@@ -3,8 +3,8 @@
 //!
 //! Rutter's join tokens have the same Secret names, but store only a hash and are not valid here.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
-use crate::identity::User;
 use api::revision::Millis;
+use api::user::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
@@ -51,7 +51,7 @@ fn parts(token: &str) -> Option<(&str, &str)> {
     (id.len() == 6 && secret.len() == 16 && fine(id) && fine(secret)).then_some((id, secret))
 }
 
-fn proved(view: &View, id: &str, secret: &str, now: Millis) -> Option<User> {
+fn proved(view: &View, id: &str, secret: &str, now: Millis) -> Option<UserInfo> {
     let object = view.get("secrets", NAMESPACE, &format!("bootstrap-token-{id}"))?;
     let kept = object.value();
     let data = |member: &str| String::from_utf8(STANDARD.decode(kept["data"][member].as_str()?).ok()?).ok();
@@ -70,7 +70,7 @@ fn proved(view: &View, id: &str, secret: &str, now: Millis) -> Option<User> {
     }
     let groups = groups(&data("auth-extra-groups").unwrap_or_default())?;
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-    Some(User::new(&format!("system:bootstrap:{id}"), &groups))
+    Some(UserInfo::new(&format!("system:bootstrap:{id}"), &groups))
 }
 
 /// Returns `None` if an extra group is not allowed, which makes the token invalid.

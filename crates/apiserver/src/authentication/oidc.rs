@@ -3,9 +3,9 @@
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::jwt::{Jwt, audiences};
 use super::keys::PublicKey;
-use crate::identity::User;
 use crate::limits::{ISSUER_ASK_AGAIN, ISSUER_KEYS_KEPT};
 use crate::outbound_https::Client;
+use api::user::UserInfo;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::Value;
@@ -121,7 +121,7 @@ impl Issuer {
     ///
     /// # Errors
     /// If the audience is wrong, the token is expired or not yet valid, or a required claim is missing.
-    pub fn user(&self, claims: &Value, now: u64) -> Result<User, String> {
+    pub fn user(&self, claims: &Value, now: u64) -> Result<UserInfo, String> {
         let seconds = |name: &str| claims[name].as_f64().map(|seconds| seconds.max(0.0) as u64);
         match seconds("exp") {
             Some(expires) if expires > now => {}
@@ -149,7 +149,7 @@ impl Issuer {
         let groups = self.groups(&claims[&self.groups.name])?;
         let groups: Vec<String> = groups.iter().map(|group| format!("{}{group}", self.groups.prefix)).collect();
         let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-        let mut user = User::new(&format!("{}{name}", self.username.prefix), &groups);
+        let mut user = UserInfo::new(&format!("{}{name}", self.username.prefix), &groups);
         user.uid = claims[&self.uid].as_str().filter(|_| !self.uid.is_empty()).unwrap_or_default().into();
         Ok(user)
     }

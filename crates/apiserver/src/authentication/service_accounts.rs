@@ -5,10 +5,10 @@ use super::claims::{Claims, LEGACY_ISSUER, Named};
 use super::jwt::Jwt;
 use super::signer::{ISSUER, Signer};
 use super::token_cache::TokenCache;
-use crate::identity::User;
 use crate::limits::{TOKEN_LEEWAY, TOKEN_REMEMBERED};
 use api::object::Object;
 use api::revision::Millis;
+use api::user::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
@@ -126,11 +126,11 @@ fn kept(secret: &Value) -> Option<String> {
     String::from_utf8(STANDARD.decode(secret["data"]["token"].as_str()?).ok()?).ok()
 }
 
-fn user(claims: &Claims) -> User {
+fn user(claims: &Claims) -> UserInfo {
     let Claims { namespace, account, .. } = claims;
     let groups = ["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-    let mut user = User::new(&format!("system:serviceaccount:{namespace}:{}", account.name), &groups);
+    let mut user = UserInfo::new(&format!("system:serviceaccount:{namespace}:{}", account.name), &groups);
     user.uid = account.uid.as_str().into();
     let mut tell = |name: &str, value: String| {
         if !value.is_empty() {

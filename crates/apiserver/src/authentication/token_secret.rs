@@ -2,6 +2,7 @@
 //! the Secret is written, and not later by a controller. It is valid as long as the Secret contains it.
 use crate::authentication::claims::{Claims, Named};
 use crate::authentication::union::AuthenticationConfig;
+use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
 use api::object::Object;
@@ -12,10 +13,14 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
 
-/// Whether `fill` signs a token for the Secret.
-#[must_use]
-pub fn lacks_token(secret: &Value) -> bool {
-    secret["type"] == TOKEN_SECRET && secret["data"]["token"].as_str().unwrap_or_default().is_empty()
+/// Completes `object` if it is a service account token Secret. Returns whether the client sent no token.
+pub fn prepare(call: &ResourceRequest, view: &View, object: &mut Value) -> bool {
+    if &*call.kind.resource != api::kinds::core::secret::STRATEGY.resource || object["type"] != TOKEN_SECRET {
+        return false;
+    }
+    let lacks_token = object["data"]["token"].as_str().unwrap_or_default().is_empty();
+    fill(view, &call.room.parts.trust, object);
+    lacks_token
 }
 
 /// Removes the new token from a response: permission to create Secrets does not imply permission to read them.
@@ -38,10 +43,7 @@ pub fn without_token(secret: &Object) -> Result<Arc<Object>, Status> {
 
 /// Adds the missing token, namespace and CA certificate to a token Secret. Does nothing if the service account does not
 /// exist.
-pub fn fill(view: &View, trust: &AuthenticationConfig, secret: &mut Value) {
-    if secret["type"] != TOKEN_SECRET {
-        return;
-    }
+fn fill(view: &View, trust: &AuthenticationConfig, secret: &mut Value) {
     let (namespace, name) = (metadata::text(secret, "namespace").to_owned(), metadata::text(secret, "name").to_owned());
     let account = secret["metadata"]["annotations"][ACCOUNT_NAME].as_str().unwrap_or_default().to_owned();
     let Some(found) = view.get("serviceaccounts", &namespace, &account) else { return };

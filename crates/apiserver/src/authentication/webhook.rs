@@ -1,9 +1,9 @@
 //! The token webhook authenticator: sends a TokenReview (authentication.k8s.io/v1) to an external server.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::token_cache::TokenCache;
-use crate::identity::User;
 use crate::limits::{WEBHOOK_ATTEMPTS, WEBHOOK_KNOWN, WEBHOOK_PAUSE, WEBHOOK_UNKNOWN};
 use crate::outbound_https::Client;
+use api::user::UserInfo;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -74,7 +74,7 @@ fn verdict(status: &Value, asked: &[String]) -> TokenResult {
     };
     let (told, groups) = (&status["user"], texts(&status["user"]["groups"]));
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-    let mut user = User::new(told["username"].as_str().unwrap_or_default(), &groups);
+    let mut user = UserInfo::new(told["username"].as_str().unwrap_or_default(), &groups);
     if user.name.is_empty() {
         return Err("the token webhook returned no username".into());
     }

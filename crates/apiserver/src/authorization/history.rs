@@ -5,19 +5,19 @@
 //! name.
 use crate::authorization;
 use crate::http::request::{Request, Response};
-use crate::identity::User;
 use crate::limits::{OPEN_PAST, SECRET_PAST};
 use crate::read::consistency;
 use crate::request::info::{self, RequestInfo};
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
-use crate::write::metadata;
 use api::as_of::Moment;
 use api::authorization::AuthorizationAttributes;
+use api::kinds::core::secret::WITHHELD;
 use api::object::{Object, Uid};
 use api::rbac::rule::Rule;
 use api::revision::{Millis, Revision};
-use api::status::{Cause, Status};
+use api::status::Status;
+use api::user::UserInfo;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -30,8 +30,6 @@ const SECRETS: &str = "secrets";
 /// The API groups of access, token and user reviews.
 const QUESTIONS: [&str; 2] = ["authorization.k8s.io", "authentication.k8s.io"];
 const READ: [&str; 3] = ["get", "list", "watch"];
-/// Marks a past Secret whose values were removed. Writes with this annotation are rejected.
-const WITHHELD: &str = "history.rutter.dev/values-withheld";
 /// `kubectl apply` keeps the whole object there, values included.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const ROLES: &str = "reading the past needs this permission, which the roles admin and edit have";
@@ -65,7 +63,7 @@ pub fn reads(request: &Request, target: Option<&RequestInfo>) -> Result<(), Stat
 
 /// # Errors
 /// 403 if `user` may not read the history of the requested namespace. The message names the missing permission.
-pub async fn may(room: &ServerState, user: &User, attempt: &AuthorizationAttributes<'_>) -> Result<(), Status> {
+pub async fn may(room: &ServerState, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> Result<(), Status> {
     let moments = moments(attempt.namespace);
     let answer = authorization::answer(room, user, &moments).await?;
     answer.map(|_| ()).map_err(|_| authorization::refusal(user, &moments, ROLES))
@@ -73,7 +71,7 @@ pub async fn may(room: &ServerState, user: &User, attempt: &AuthorizationAttribu
 
 /// Whether `user` may read the history of at least one namespace. This also allows past discovery documents.
 #[must_use]
-pub fn anywhere(room: &ServerState, user: &User) -> bool {
+pub fn anywhere(room: &ServerState, user: &UserInfo) -> bool {
     let view = room.member().view();
     authorization::authorize_at(room, &view, user, &moments("")).is_ok()
         || room.policies.anywhere(&view, user, &moments(""))
@@ -85,7 +83,7 @@ pub fn anywhere(room: &ServerState, user: &User) -> bool {
 /// 503 if a denial cannot be confirmed.
 pub async fn answer(
     room: &ServerState,
-    user: &User,
+    user: &UserInfo,
     attempt: &AuthorizationAttributes<'_>,
 ) -> Result<Result<Arc<str>, String>, Status> {
     let today = authorization::answer(room, user, attempt).await?;
@@ -103,7 +101,7 @@ pub async fn answer(
 
 /// Reduces the user's `rules` in `namespace` to those that also apply under `/asof/`.
 #[must_use]
-pub fn rules(room: &ServerState, view: &View, user: &User, namespace: &str, rules: Vec<Rule>) -> Vec<Rule> {
+pub fn rules(room: &ServerState, view: &View, user: &UserInfo, namespace: &str, rules: Vec<Rule>) -> Vec<Rule> {
     let may = authorization::authorize_at(room, view, user, &moments(namespace)).is_ok();
     let question =
         |rule: &Rule| !rule.groups.is_empty() && rule.groups.iter().all(|group| QUESTIONS.contains(&&**group));
@@ -125,7 +123,7 @@ pub fn rules(room: &ServerState, view: &View, user: &User, namespace: &str, rule
 /// Whether the requested namespace has the same uid as in `past`, or `user` may read the history of all namespaces.
 async fn same_namespace(
     room: &ServerState,
-    user: &User,
+    user: &UserInfo,
     attempt: &AuthorizationAttributes<'_>,
     past: &View,
 ) -> Result<bool, Status> {
@@ -146,7 +144,7 @@ async fn same_namespace(
 pub async fn at(
     room: &ServerState,
     moment: &Moment,
-    user: &User,
+    user: &UserInfo,
     attempt: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<View>, Status> {
     let past = consistency::past(room, moment).await?;
@@ -270,19 +268,6 @@ fn withheld(mut secret: Value) -> Value {
         annotations.insert(WITHHELD.into(), "true".into());
     }
     secret
-}
-
-/// # Errors
-/// 422 for a redacted Secret: writing it would erase the current values.
-pub fn whole(call: &ResourceRequest, secret: &Value) -> Result<(), Status> {
-    if secret["metadata"]["annotations"].get(WITHHELD).is_none() {
-        return Ok(());
-    }
-    let message =
-        "Forbidden: this Secret was read from the past, without its values; fill them in and remove the annotation";
-    let field = format!("metadata.annotations[{WITHHELD}]");
-    let cause = Cause { reason: "FieldValueForbidden", message: message.into(), field };
-    Err(metadata::invalid(&call.kind, metadata::text(secret, "name"), vec![cause]))
 }
 
 /// Whether the target is a Moment. `GET /apis/history.rutter.dev/v1/moments/-15m` resolves a time to a revision.

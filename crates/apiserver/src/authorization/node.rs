@@ -4,10 +4,10 @@
 pub mod references;
 
 use crate::authorization::rbac::authorizer::any_allows;
-use crate::identity::User;
 use api::authorization::AuthorizationAttributes;
 use api::rbac::CLUSTER_ROLES;
 use api::rbac::rule::Rule;
+use api::user::UserInfo;
 use references::{ReferencedResource, node_may_access};
 use std::sync::LazyLock;
 use store::view::View;
@@ -27,7 +27,7 @@ const LEASES: &str = "kube-node-lease";
 ///
 /// # Errors
 /// The reason for not allowing it.
-pub fn decide(view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> Result<bool, String> {
+pub fn decide(view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> Result<bool, String> {
     let Some(node) = user.node() else { return Ok(false) };
     if node.is_empty() {
         return Err(format!("unknown node for user {:?}", user.name));

@@ -1,127 +1,203 @@
-//! Bodies into objects, and objects into what the log takes. What a client wrote wrongly is told in Kubernetes' words.
-use crate::encoding::negotiation::{self, Body as Form};
+//! Decodes request bodies from JSON, YAML or protobuf, and reports unknown and duplicate fields (`fieldValidation`).
+use crate::encoding::negotiation::{self, Body};
 use crate::http::request::Request;
 use crate::limits::{PLAIN_BYTES_MAX, YAML_AT_ONCE_BYTES_MAX};
 use crate::request::options::FieldValidation;
 use crate::request::resource::ResourceRequest;
-use crate::rules;
+use crate::write::metadata;
+use api::codec::{json, protobuf, yaml};
 use api::kind::Kind;
-use api::object::{Body, BodyError};
+use api::schema::{self, structure};
 use api::status::Status;
 use bytes::Bytes;
 use hyper::header::CONTENT_TYPE;
 use serde_json::Value;
 
-/// An object as a client sent it, and what is to be said of it.
+/// A decoded body and the warnings for the client.
 pub struct Decoded {
     pub value: Value,
     pub warnings: Vec<String>,
 }
 
-/// The body of a create or update.
+/// Decodes the body of a POST or PUT. The result has the `apiVersion` and `kind` of the URL.
 ///
 /// # Errors
-/// 415 for a form we do not read, 400 for what cannot be read or, under Strict, for unknown and duplicate fields.
+/// 415 for an unsupported media type. 400 for a malformed body or, under Strict, for unknown and duplicate fields.
 pub async fn object(call: &ResourceRequest, validation: FieldValidation) -> Result<Decoded, Status> {
     let form = negotiation::body(call.request.header(CONTENT_TYPE))?;
     let kind = call.kind.clone();
-    let (value, complaints) =
-        decode_blocking(form, &call.request.body, move |bytes| rules::decode(&kind, form, bytes)).await?;
-    Ok(Decoded { value, warnings: apply_field_validation(&call.kind, validation, complaints)? })
+    let (value, field_errors) =
+        decode_blocking(form, &call.request.body, move |bytes| decode_object(&kind, form, bytes)).await?;
+    Ok(Decoded { value, warnings: apply_field_validation(&call.kind, validation, field_errors)? })
 }
 
-/// Reads a body, where waiting is allowed if it may take long: YAML costs a hundred times what JSON does.
+/// Calls `read`, on a blocking thread if the body is large YAML: YAML costs a hundred times as much as JSON.
 ///
 /// # Errors
-/// What `read` refuses.
+/// The error of `read`.
 pub async fn decode_blocking<T: Send + 'static>(
-    form: Form,
+    form: Body,
     body: &Bytes,
     read: impl FnOnce(&[u8]) -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    if form != Form::Yaml || body.len() <= YAML_AT_ONCE_BYTES_MAX {
+    if form != Body::Yaml || body.len() <= YAML_AT_ONCE_BYTES_MAX {
         return read(body);
     }
     let body = body.clone();
     let done = rt::blocking("yaml", move || read(&body)).await;
-    done.unwrap_or_else(|_| Err(Status::internal("the body of the request was not read to its end")))
+    done.unwrap_or_else(|_| Err(Status::internal("decoding the request body was interrupted; retry")))
 }
 
-/// What is done about unknown and duplicate fields.
+/// Turns unknown and duplicate fields into warnings, an error or nothing, as `fieldValidation` asks.
 ///
 /// # Errors
 /// 400 under Strict.
 pub fn apply_field_validation(
     kind: &Kind,
     validation: FieldValidation,
-    complaints: Vec<String>,
+    field_errors: Vec<String>,
 ) -> Result<Vec<String>, Status> {
-    judged(&kind.kind, &kind.version, validation, complaints)
+    validate_fields(&kind.kind, &kind.version, validation, field_errors)
 }
 
-fn judged(
+fn validate_fields(
     name: &str,
     version: &str,
     validation: FieldValidation,
-    complaints: Vec<String>,
+    field_errors: Vec<String>,
 ) -> Result<Vec<String>, Status> {
     match validation {
         FieldValidation::Ignore => Ok(Vec::new()),
-        FieldValidation::Warn => Ok(complaints),
-        FieldValidation::Strict if complaints.is_empty() => Ok(complaints),
+        FieldValidation::Warn => Ok(field_errors),
+        FieldValidation::Strict if field_errors.is_empty() => Ok(field_errors),
         FieldValidation::Strict => {
-            let told = complaints.join(", ");
+            let detail = field_errors.join(", ");
             let message =
-                format!("{name} in version {version:?} cannot be handled as a {name}: strict decoding error: {told}");
+                format!("{name} in version {version:?} cannot be handled as a {name}: strict decoding error: {detail}");
             Err(Status::bad_request(message))
         }
     }
 }
 
-/// A body of another kind than the URL's: options, a Scale, a Binding. `None` if there is no body.
+/// Decodes a body whose kind is not that of the URL: options, a Scale, a Binding. `name` is its message in `schema::structure`.
+/// Returns `None` for an empty body.
 ///
 /// # Errors
-/// As `plain`; 400 for a value of the wrong type or, under Strict, for unknown and duplicate fields.
-pub fn other(request: &Request, name: &str, validation: FieldValidation) -> Result<Option<Decoded>, Status> {
-    if plain(request)?.is_none() {
-        return Ok(None);
-    }
-    let form = negotiation::body(request.header(CONTENT_TYPE))?;
-    let (value, complaints) = rules::decode_as(name, form, &request.body)?;
+/// As `untyped`; 400 for a value of the wrong type or, under Strict, for unknown and duplicate fields.
+pub fn message(request: &Request, name: &str, validation: FieldValidation) -> Result<Option<Decoded>, Status> {
+    let Some((mut value, duplicates)) = parse_small_object(request)? else { return Ok(None) };
+    let mut field_errors = check_message_fields(name, &mut value)?;
+    field_errors.extend(duplicates);
+    let field_errors = json::in_document_order(&request.body, field_errors);
     let kind = name.rsplit('.').next().unwrap_or(name);
-    Ok(Some(Decoded { value, warnings: judged(kind, "v1", validation, complaints)? }))
+    Ok(Some(Decoded { value, warnings: validate_fields(kind, "v1", validation, field_errors)? }))
 }
 
-/// A body that is no object of the kind at the URL, of whatever types. `None` if there is no body.
+/// Decodes a small body without a schema. Returns `None` for an empty body.
 ///
 /// # Errors
-/// 415 and 400 as `object`.
-pub fn plain(request: &Request) -> Result<Option<Value>, Status> {
+/// 413 if it is too large, 415 for an unsupported media type, 400 if it is malformed or not an object.
+pub fn untyped(request: &Request) -> Result<Option<Value>, Status> {
+    Ok(parse_small_object(request)?.map(|(value, _)| value))
+}
+
+fn parse_small_object(request: &Request) -> Result<Option<(Value, Vec<String>)>, Status> {
     if request.body.is_empty() {
         return Ok(None);
     }
     if request.body.len() > PLAIN_BYTES_MAX {
-        let message = format!("Request entity too large: limit is {PLAIN_BYTES_MAX} for what is no object");
+        let message = format!("Request entity too large: limit is {PLAIN_BYTES_MAX} for options and subresources");
         return Err(Status::new(413, "RequestEntityTooLarge", message));
     }
-    let form = negotiation::body(request.header(CONTENT_TYPE))?;
-    let value = rules::decode_any(form, &request.body)?;
-    if value.is_object() {
-        Ok(Some(value))
-    } else {
-        Err(Status::bad_request("the body of the request is no JSON object"))
+    let (value, duplicates) = parse(negotiation::body(request.header(CONTENT_TYPE))?, &request.body)?;
+    if !value.is_object() {
+        return Err(Status::bad_request("the request body is not a JSON object"));
     }
+    Ok(Some((value, duplicates)))
 }
 
-/// The object as the log takes it.
+/// Parses a body without a schema.
 ///
 /// # Errors
-/// 413 if it is too large, 500 if it is no object (the verbs saw to it that it is).
-pub fn stored(call: &ResourceRequest, value: &Value) -> Result<Body, Status> {
-    let kind = &call.kind;
-    let body = api::kinds::body(&kind.resource, &api::kinds::to_storage(kind, value));
-    body.map_err(|why| match why {
-        BodyError::TooLarge(_) => Status::new(413, "RequestEntityTooLarge", why.to_string()),
-        other => Status::bad_request(other.to_string()),
-    })
+/// 400 if it is malformed.
+pub fn value(form: Body, bytes: &[u8]) -> Result<Value, Status> {
+    parse(form, bytes).map(|(value, _)| value)
+}
+
+/// Parses a body without a schema. Also returns its duplicate fields.
+///
+/// # Errors
+/// 400 if it is malformed.
+pub fn parse(form: Body, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
+    match form {
+        Body::Json => json::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
+        Body::Yaml => yaml::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
+        Body::Protobuf => protobuf::parse(bytes).map(|value| (Vec::new(), value)),
+    }
+    .map(|(duplicates, value)| (value, duplicates))
+}
+
+/// Removes and returns the fields that the message `name` (`schema::structure`) does not have.
+///
+/// # Errors
+/// 400 for a value of the wrong type.
+pub fn check_message_fields(name: &str, value: &mut Value) -> Result<Vec<String>, Status> {
+    let known =
+        structure::message(name).ok_or_else(|| Status::internal(format!("the schema has no message {name}")))?;
+    let short = known.short();
+    let wrong = |reason| format!("{short} in version \"v1\" cannot be handled as a {short}: {reason}");
+    let unknown = schema::fields::check(known, value).map_err(|reason| Status::bad_request(wrong(reason)))?;
+    Ok(unknown.into_iter().map(|path| format!("unknown field \"{path}\"")).collect())
+}
+
+/// Decodes an object of `kind`. Also returns its unknown and duplicate fields, in document order.
+fn decode_object(kind: &Kind, form: Body, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
+    let (mut value, duplicates) = parse(form, bytes).map_err(|mut status| {
+        if status.code == 400 {
+            status.message = unrecognized(kind, &status.message, bytes);
+        }
+        status
+    })?;
+    if let Some(found) = go_type_name(&value).filter(|_| form == Body::Json) {
+        let reason = format!(
+            "couldn't get version/kind; json parse error: json: cannot unmarshal {found} into Go value of type struct \
+             {{ APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }}"
+        );
+        return Err(Status::bad_request(unrecognized(kind, &reason, bytes)));
+    }
+    metadata::check_type_meta(kind, &mut value)?;
+    let mut field_errors = schema::check_fields(kind, &mut value)?;
+    field_errors.extend(duplicates);
+    if field_errors.len() > 1 {
+        field_errors = json::in_document_order(bytes, field_errors);
+    }
+    Ok((value, field_errors))
+}
+
+/// How many bytes of a malformed body the error shows.
+const EXCERPT_BYTES: usize = 30;
+
+/// Kubernetes' message for a malformed body. It shows the first bytes, in hexadecimal unless they start with `{`.
+fn unrecognized(kind: &Kind, reason: &str, bytes: &[u8]) -> String {
+    let head = &bytes[..bytes.len().min(EXCERPT_BYTES)];
+    let mut excerpt = match head.first() {
+        None => "<empty>".to_owned(),
+        Some(b'{') => String::from_utf8_lossy(head).into_owned(),
+        Some(_) => head.iter().map(|byte| format!("{byte:02x}")).collect(),
+    };
+    if bytes.len() > EXCERPT_BYTES {
+        excerpt.push_str(" ...");
+    }
+    format!("the object provided is unrecognized (must be of type {}): {reason} ({excerpt})", kind.kind)
+}
+
+/// Go's name for the type of a value. `None` for an object and for null, which counts as an empty object.
+pub(crate) fn go_type_name(value: &Value) -> Option<&'static str> {
+    match value {
+        Value::Null | Value::Object(_) => None,
+        Value::Array(_) => Some("array"),
+        Value::String(_) => Some("string"),
+        Value::Number(_) => Some("number"),
+        Value::Bool(_) => Some("bool"),
+    }
 }

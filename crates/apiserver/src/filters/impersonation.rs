@@ -1,11 +1,11 @@
 //! User impersonation with the `Impersonate-*` headers (Kubernetes' `filters/impersonation.go`).
 use crate::authorization::authorize;
 use crate::http::request::{Request, Response};
-use crate::identity::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User};
 use crate::request::info::unescape;
 use crate::state::ServerState;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
+use api::user::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, UserInfo};
 use hyper::header::{HeaderName, X_CONTENT_TYPE_OPTIONS};
 use std::collections::BTreeMap;
 
@@ -32,7 +32,11 @@ struct ImpersonationHeaders {
 ///
 /// # Errors
 /// 400 for unreadable or empty headers, 403 if `user` may not impersonate any part of the identity.
-pub async fn impersonated_user(room: &ServerState, user: &User, request: &Request) -> Result<Option<User>, Status> {
+pub async fn impersonated_user(
+    room: &ServerState,
+    user: &UserInfo,
+    request: &Request,
+) -> Result<Option<UserInfo>, Status> {
     let Some(wanted) = wanted(request)? else { return Ok(None) };
     if wanted.name.is_empty() {
         return Ok(None);
@@ -103,7 +107,7 @@ fn account(user: &str) -> Option<(&str, &str)> {
     valid.then_some((namespace, name))
 }
 
-fn taken_for(wanted: ImpersonationHeaders) -> User {
+fn taken_for(wanted: ImpersonationHeaders) -> UserInfo {
     let mut groups: Vec<Box<str>> = wanted.groups.iter().map(|group| group.as_str().into()).collect();
     if let Some((namespace, _)) = account(&wanted.name).filter(|_| groups.is_empty()) {
         groups = vec![ACCOUNTS.into(), format!("{ACCOUNTS}:{namespace}").into()];
@@ -120,7 +124,7 @@ fn taken_for(wanted: ImpersonationHeaders) -> User {
         .extra
         .into_iter()
         .map(|(key, values)| (key.into_boxed_str(), values.into_iter().map(String::into_boxed_str).collect()));
-    User { name: wanted.name.into(), uid: wanted.uid.into(), groups, extra: extra.collect() }
+    UserInfo { name: wanted.name.into(), uid: wanted.uid.into(), groups, extra: extra.collect() }
 }
 
 /// Kubernetes' plain-text 500 for impersonating groups, extras or a uid without a user. The text shows Go's

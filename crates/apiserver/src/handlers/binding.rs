@@ -1,4 +1,4 @@
-//! What is created of a pod: a binding to a node. Which node is for whoever asks to say.
+//! `pods/binding` and `bindings`: assigns a pod to the node that the client names.
 use crate::encoding::decode;
 use crate::encoding::object;
 use crate::http::request::Response;
@@ -13,29 +13,27 @@ use api::command::{Change, Condition, Refusal, Write};
 use api::status::Status;
 use serde_json::{Value, json};
 
-/// What the author of a binding or an eviction is told.
-///
-/// # Errors
-/// As `shape::plain`.
+/// The success response to a Binding or an Eviction.
 pub(crate) fn created(call: &ResourceRequest) -> Result<Response, Status> {
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
     object::plain(call.form, 201, &status)
 }
 
-/// POST of a Binding: the pod gets its node, once. `name`: the pod's.
+/// Assigns the pod to its node. A pod can be bound only once.
 ///
 /// # Errors
-/// 404, 400 for a target that is no node, 409 if the pod has a node already.
-pub async fn bind(call: &ResourceRequest, name: &str) -> Result<Response, Status> {
+/// 404; 500 for an invalid target; 409 if the pod has a node already.
+pub async fn bind(call: &ResourceRequest) -> Result<Response, Status> {
     let options = write_options("CreateOptions", &call.query)?;
-    let decoded = decode::other(&call.request, "api.core.v1.Binding", options.validation)?;
+    let decoded = decode::message(&call.request, "api.core.v1.Binding", options.validation)?;
     let decode::Decoded { value: binding, warnings } =
         decoded.ok_or_else(|| Status::bad_request("a Binding is required"))?;
-    if !call.target.subresource.is_empty() && metadata::text(&binding, "name") != name {
+    let name = metadata::text(&binding, "name");
+    if !call.target.subresource.is_empty() && name != call.target.name {
         return Err(Status::bad_request("name in URL does not match name in Binding object"));
     }
-    let node = target(&binding)?;
-    let conflict = |why: &str| Status::conflict("", "pods/binding", name, why);
+    let node = target_node(&binding)?;
+    let conflict = |reason: &str| Status::conflict("", "pods/binding", name, reason);
     let key = api::object::key::Key::new("pods", &call.target.namespace, name);
     for attempt in 1..=WRITE_ATTEMPTS {
         let view = if attempt == 1 {
@@ -55,8 +53,8 @@ pub async fn bind(call: &ResourceRequest, name: &str) -> Result<Response, Status
         if current.facet.deleting.is_some() {
             return Err(conflict(&format!("pod {name} is being deleted, cannot be assigned to a host")));
         }
-        if let Some(taken) = pod["spec"]["nodeName"].as_str().filter(|taken| !taken.is_empty()) {
-            return Err(conflict(&format!("pod {name} is already assigned to node {taken:?}")));
+        if let Some(assigned) = pod["spec"]["nodeName"].as_str().filter(|assigned| !assigned.is_empty()) {
+            return Err(conflict(&format!("pod {name} is already assigned to node {assigned:?}")));
         }
         if pod["spec"]["schedulingGates"].as_array().is_some_and(|gates| !gates.is_empty()) {
             return Err(conflict(&format!("pod {name} has non-empty .spec.schedulingGates")));
@@ -65,14 +63,14 @@ pub async fn bind(call: &ResourceRequest, name: &str) -> Result<Response, Status
         if !version.is_empty() && crate::request::options::revision(version)? != current.revision {
             return Err(conflict(MODIFIED));
         }
-        bound(&mut pod, &binding, &node);
+        assign(&mut pod, &binding, &node);
         if let Some(node) = view.get("nodes", "", &node) {
             pod_topology_labels::stand(&mut pod, node);
         }
         if options.dry_run {
             return created(call).map(|answer| answer.warn(&warnings));
         }
-        let body = api::kinds::body("pods", &pod).map_err(|why| Status::bad_request(why.to_string()))?;
+        let body = api::kinds::body("pods", &pod).map_err(|reason| Status::bad_request(reason.to_string()))?;
         let write =
             Write { key: key.clone(), condition: Condition::Revision(current.revision), change: Change::Put(body) };
         match submit(call, view.revision(), vec![write]).await? {
@@ -84,34 +82,34 @@ pub async fn bind(call: &ResourceRequest, name: &str) -> Result<Response, Status
     Err(conflict(MODIFIED))
 }
 
-/// The node that a binding names. Kubernetes answers what is wrong with one as a mistake of its own.
-fn target(binding: &Value) -> Result<String, Status> {
+/// The node name of a Binding. Kubernetes reports an invalid target as an internal error.
+fn target_node(binding: &Value) -> Result<String, Status> {
     let target = binding.get("target").unwrap_or(&Value::Null);
-    let text = |member: &str| target[member].as_str().unwrap_or_default();
-    let mut wrong = Vec::new();
+    let text = |field: &str| target[field].as_str().unwrap_or_default();
+    let mut errors = Vec::new();
     if !matches!(text("kind"), "" | "Node") {
-        wrong.push(format!(
+        errors.push(format!(
             "target.kind: Unsupported value: {:?}: supported values: \"Node\", \"<empty>\"",
             text("kind")
         ));
     }
     if text("name").is_empty() {
-        wrong.push("target.name: Required value".to_owned());
+        errors.push("target.name: Required value".to_owned());
     }
-    match wrong.len() {
+    match errors.len() {
         0 => Ok(text("name").to_owned()),
-        1 => Err(Status::new(500, "", wrong.concat())),
-        _ => Err(Status::new(500, "", format!("[{}]", wrong.join(", ")))),
+        1 => Err(Status::new(500, "", errors.concat())),
+        _ => Err(Status::new(500, "", format!("[{}]", errors.join(", ")))),
     }
 }
 
-fn bound(pod: &mut Value, binding: &Value, node: &str) {
+fn assign(pod: &mut Value, binding: &Value, node: &str) {
     pod["spec"]["nodeName"] = node.into();
-    for member in ["annotations", "labels"] {
-        for (key, value) in binding["metadata"].get(member).and_then(Value::as_object).into_iter().flatten() {
-            // Labels that the pod has stay.
-            if member == "annotations" || pod["metadata"][member][key].is_null() {
-                pod["metadata"][member][key] = value.clone();
+    for field in ["annotations", "labels"] {
+        for (key, value) in binding["metadata"].get(field).and_then(Value::as_object).into_iter().flatten() {
+            // Existing labels are not overwritten.
+            if field == "annotations" || pod["metadata"][field][key].is_null() {
+                pod["metadata"][field][key] = value.clone();
             }
         }
     }

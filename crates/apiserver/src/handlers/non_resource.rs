@@ -8,7 +8,6 @@ use crate::encoding::negotiation::aggregated;
 use crate::encoding::pretty;
 use crate::handlers::operator::{Answer, Operation};
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
-use crate::identity::User;
 use crate::metrics::page;
 use crate::request::info::Route;
 use crate::request::options::Parameters;
@@ -16,6 +15,7 @@ use crate::state::{ServedKinds, ServerState};
 use api::authorization::AuthorizationAttributes;
 use api::kinds::registry::KindRegistry;
 use api::status::Status;
+use api::user::UserInfo;
 use hyper::Method;
 use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderValue, VARY};
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4
 
 pub struct Asked<'a> {
     pub request: &'a Request,
-    pub user: &'a User,
+    pub user: &'a UserInfo,
     pub path: &'a str,
     pub query: &'a Parameters,
     pub past: Option<Arc<View>>,
@@ -42,7 +42,7 @@ fn plain(path: &str) -> &str {
 ///
 /// # Errors
 /// 403.
-pub async fn check(room: &ServerState, user: &User, method: &Method, path: &str) -> Result<Arc<str>, Status> {
+pub async fn check(room: &ServerState, user: &UserInfo, method: &Method, path: &str) -> Result<Arc<str>, Status> {
     let method = method.as_str().to_ascii_lowercase();
     let verb = if matches!(&*method, "get" | "head") { "get" } else { &method };
     authorization::authorize(
@@ -184,7 +184,7 @@ async fn operate(room: &ServerState, asked: &Asked<'_>, verb: &str) -> Result<Re
         verb: verb.to_owned(),
         change: !matches!(asked.request.method, Method::GET | Method::HEAD),
         query,
-        body: decode::plain(asked.request)?.unwrap_or_default(),
+        body: decode::untyped(asked.request)?.unwrap_or_default(),
     };
     match operator.call(operation).await? {
         Answer::Value(value) => Ok(Response::value(200, &value)),

@@ -15,13 +15,12 @@ use serde_json::{Value, json};
 pub async fn review(call: &ResourceRequest) -> Result<Response, Status> {
     let decoded = decode::object(call, crate::request::options::FieldValidation::Ignore).await?;
     let mut review = decoded.value;
-    crate::write::metadata::check_type_meta(&call.kind, &mut review)?;
     review["status"] = match &*call.kind.kind {
         "SelfSubjectAccessReview" | "SubjectAccessReview" | "LocalSubjectAccessReview" => {
             access::answer(call, &mut review).await?
         }
         "SelfSubjectRulesReview" => rules::answer(call, &review["spec"]).await?,
-        "SelfSubjectReview" => json!({"userInfo": call.user.shown()}),
+        "SelfSubjectReview" => json!({"userInfo": call.user.to_value()}),
         "TokenReview" => token(call, &review["spec"]).await?,
         _ => return Err(crate::request::resource::not_allowed()),
     };
@@ -40,7 +39,7 @@ async fn token(call: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
     let audiences = spec["audiences"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let audiences: Vec<String> = audiences.map(str::to_owned).collect();
     Ok(match call.room.chain.known(text, &audiences).await {
-        Ok(Some(known)) => json!({"authenticated": true, "user": known.user.shown(), "audiences": known.audiences}),
+        Ok(Some(known)) => json!({"authenticated": true, "user": known.user.to_value(), "audiences": known.audiences}),
         Ok(None) => json!({"user": {}, "error": "invalid bearer token"}),
         Err(why) => json!({"user": {}, "error": why}),
     })

@@ -1,4 +1,4 @@
-//! `/scale`: an autoscaling/v1 Scale, made from an object and put back into it.
+//! The `/scale` subresource: reads and writes an object's replicas as an autoscaling/v1 Scale.
 use crate::encoding::decode;
 use crate::encoding::negotiation::{Patch, ResponseFormat};
 use crate::encoding::object;
@@ -6,93 +6,94 @@ use crate::http::request::Response;
 use crate::read::consistency;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
-use crate::rules;
-use crate::verbs::patch::{names_revision, read as read_patch};
-use crate::verbs::update::change;
-use crate::write::metadata;
+use crate::write::commit::Written;
+use crate::write::{self, Warnings, managed_fields, metadata, patch};
+use api::object::Object;
 use api::revision::Millis;
 use api::status::{Cause, Status};
 use api::table::cells;
 use hyper::Method;
-use hyper::header::WARNING;
 use serde_json::{Value, json};
 
-/// The group of a Scale, whatever it is a scale of.
+/// The API group of a Scale, for every scaled kind.
 const GROUP: &str = "autoscaling";
+const MESSAGE: &str = "api.autoscaling.v1.Scale";
 
 /// # Errors
-/// As the verbs on the object itself.
-pub async fn scale(call: ResourceRequest) -> Result<Response, Status> {
-    // What the object's own change answers is read here; the client gets its Scale.
-    let (form, call) = (call.form, &ResourceRequest { form: ResponseFormat::Json, ..call });
-    match call.request.method {
-        Method::GET | Method::HEAD => {
-            let view = match &call.past {
-                Some(past) => past.clone(),
-                None => consistency::newest(&call.room).await?,
-            };
-            let object = view.get_key(&call.key(&call.target.name)).ok_or_else(|| call.not_found())?;
-            let object = object::value(call, object);
-            if let Some(own) = &call.kind.scale
-                && object.pointer(&paths(call).0).is_none()
-            {
-                let path = &own.spec_replicas;
-                return Err(Status::internal(format!("the spec replicas field {path:?} does not exist")));
-            }
-            answered(form, 200, &shown(call, &object))
-        }
-        Method::PUT => {
-            let options = write_options("UpdateOptions", &call.query)?;
-            let decoded = decode::other(&call.request, "api.autoscaling.v1.Scale", options.validation)?;
-            let decode::Decoded { value: wanted, warnings } =
-                decoded.ok_or_else(|| Status::bad_request("a Scale is required"))?;
-            let (named, name) = (metadata::text(&wanted, "name"), &call.target.name);
-            if !named.is_empty() && named != name {
-                let why = format!("the name of the object ({named}) does not match the name on the URL ({name})");
-                return Err(Status::bad_request(why));
-            }
-            let bound = !metadata::text(&wanted, "resourceVersion").is_empty();
-            let response = change(call, &options, bound, |current, old| {
-                metadata::same_object(call, current, &wanted)?;
-                Ok((scaled(call, old, &wanted)?, warnings.clone()))
-            });
-            reshaped(call, form, response.await?)
-        }
-        Method::PATCH => {
-            let (way, patch, options, _) = read_patch(call).await?;
-            let bound = names_revision(way, &patch);
-            let response = change(call, &options, bound, |current, old| {
-                let mut wanted = match way {
-                    Patch::Json | Patch::Merge => rules::patch(&call.kind, way, &shown(call, old), &patch)?,
-                    // A Scale has no lists, so a strategic merge is a plain one.
-                    Patch::Strategic => rules::patch(&call.kind, Patch::Merge, &shown(call, old), &patch)?,
-                    Patch::Apply => patch.clone(),
-                };
-                metadata::same_object(call, current, &wanted)?;
-                let complaints = rules::check_as("api.autoscaling.v1.Scale", &mut wanted)?;
-                let complaints = decode::apply_field_validation(&call.kind, options.validation, complaints)?;
-                let new = if way == Patch::Apply {
-                    // Who applies a Scale owns the replicas of the object, and nothing else of it.
-                    rules::apply(call, Some(old), &scaled(call, &json!({}), &wanted)?, &options)?
-                } else {
-                    scaled(call, old, &wanted)?
-                };
-                Ok((new, complaints))
-            });
-            reshaped(call, form, response.await?)
-        }
-        _ => Err(crate::request::resource::not_allowed()),
+/// As get, update and patch of the object itself.
+pub async fn scale(call: &ResourceRequest) -> Result<Response, Status> {
+    let (written, warnings) = match call.request.method {
+        Method::GET | Method::HEAD => return get_scale(call).await,
+        Method::PUT => update_scale(call).await?,
+        Method::PATCH => patch_scale(call).await?,
+        _ => return Err(crate::request::resource::not_allowed()),
+    };
+    Ok(respond(call.form, 200, &to_scale(call, &written.into_value(call)))?.warn(&warnings))
+}
+
+async fn get_scale(call: &ResourceRequest) -> Result<Response, Status> {
+    let view = match &call.past {
+        Some(past) => past.clone(),
+        None => consistency::newest(&call.room).await?,
+    };
+    let object = view.get_key(&call.key(&call.target.name)).ok_or_else(|| call.not_found())?;
+    let object = object::value(call, object);
+    if let Some(custom) = &call.kind.scale
+        && object.pointer(&paths(call).0).is_none()
+    {
+        let path = &custom.spec_replicas;
+        return Err(Status::internal(format!("the spec replicas field {path:?} does not exist")));
     }
+    respond(call.form, 200, &to_scale(call, &object))
+}
+
+async fn update_scale(call: &ResourceRequest) -> Result<(Written, Warnings), Status> {
+    let options = write_options("UpdateOptions", &call.query)?;
+    let decoded = decode::message(&call.request, MESSAGE, options.validation)?;
+    let decode::Decoded { value: scale, warnings } =
+        decoded.ok_or_else(|| Status::bad_request("a Scale is required"))?;
+    if !metadata::text(&scale, "name").is_empty() {
+        metadata::check_name(call, &scale)?;
+    }
+    let change = |current: &Object, old: &Value| {
+        metadata::check_preconditions(call, current, &scale)?;
+        Ok((with_replicas(call, old, &scale)?, warnings.clone()))
+    };
+    write::guaranteed_update(call, &options, metadata::has_resource_version(&scale), change).await
+}
+
+async fn patch_scale(call: &ResourceRequest) -> Result<(Written, Warnings), Status> {
+    let patch = patch::read(call).await?;
+    let (document, options) = (&patch.document, &patch.options);
+    let change = |current: &Object, old: &Value| {
+        let mut scale = match patch.patch_type {
+            Patch::Json => api::patch::json::apply(&to_scale(call, old), document)?,
+            // A Scale has no lists, so a strategic merge patch is a merge patch.
+            Patch::Merge | Patch::Strategic => api::patch::merge::apply(&to_scale(call, old), document)?,
+            Patch::Apply => document.clone(),
+        };
+        metadata::check_preconditions(call, current, &scale)?;
+        let unknown = decode::check_message_fields(MESSAGE, &mut scale)?;
+        let warnings = decode::apply_field_validation(&call.kind, options.validation, unknown)?;
+        let new = if patch.patch_type == Patch::Apply {
+            // The field manager owns the object's replicas and no other field.
+            managed_fields::apply(call, Some(old), &with_replicas(call, &json!({}), &scale)?, options)?
+        } else {
+            with_replicas(call, old, &scale)?
+        };
+        Ok((new, warnings))
+    };
+    write::guaranteed_update(call, options, patch.is_conditional(), change).await
 }
 
 /// The Scale of an object.
-fn shown(call: &ResourceRequest, object: &Value) -> Value {
+fn to_scale(call: &ResourceRequest, object: &Value) -> Value {
     let (spec, status, selector) = paths(call);
     let meta = &object["metadata"];
     let mut out = json!({"kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {}, "spec": {}, "status": {}});
-    for member in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
-        if let Some(value) = meta.get(member) {
-            out["metadata"][member] = value.clone();
+    for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
+        if let Some(value) = meta.get(field) {
+            out["metadata"][field] = value.clone();
         }
     }
     let number = |path: &str| object.pointer(path).and_then(Value::as_i64);
@@ -109,8 +110,8 @@ fn shown(call: &ResourceRequest, object: &Value) -> Value {
     out
 }
 
-/// A response with a Scale.
-fn answered(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, Status> {
+/// Encodes a Scale in the negotiated format.
+fn respond(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, Status> {
     if !matches!(form, ResponseFormat::Table) {
         return object::answer_in(form, code, scale);
     }
@@ -136,10 +137,10 @@ fn count(part: &Value) -> Value {
 }
 
 /// The object with the replicas that a Scale asks for.
-fn scaled(call: &ResourceRequest, object: &Value, scale: &Value) -> Result<Value, Status> {
+fn with_replicas(call: &ResourceRequest, object: &Value, scale: &Value) -> Result<Value, Status> {
     let mut new = object.clone();
-    let wanted = scale.get("spec").and_then(|spec| spec.get("replicas"));
-    let replicas = match wanted {
+    let requested = scale.get("spec").and_then(|spec| spec.get("replicas"));
+    let replicas = match requested {
         None | Some(Value::Null) => 0,
         Some(value) => {
             value.as_i64().ok_or_else(|| Status::bad_request("spec.replicas of a Scale is a whole number"))?
@@ -149,8 +150,8 @@ fn scaled(call: &ResourceRequest, object: &Value, scale: &Value) -> Result<Value
         let message = format!("Invalid value: {replicas}: must be greater than or equal to 0");
         let cause = Cause { reason: "FieldValueInvalid", message, field: "spec.replicas".into() };
         let name = &call.target.name;
-        let told = format!("Scale.{GROUP} {name:?} is invalid: {}: {}", cause.field, cause.message);
-        let mut status = Status::new(422, "Invalid", told).about(GROUP, "Scale", name);
+        let detail = format!("Scale.{GROUP} {name:?} is invalid: {}: {}", cause.field, cause.message);
+        let mut status = Status::new(422, "Invalid", detail).about(GROUP, "Scale", name);
         status.causes = vec![cause];
         return Err(status);
     }
@@ -166,7 +167,7 @@ fn scaled(call: &ResourceRequest, object: &Value, scale: &Value) -> Result<Value
     Ok(new)
 }
 
-/// JSON pointers to desired replicas, present replicas and selector.
+/// JSON pointers to the desired replicas, the current replicas and the selector.
 fn paths(call: &ResourceRequest) -> (String, String, Option<String>) {
     let pointer = |path: &str| path.replace('.', "/");
     match &call.kind.scale {
@@ -178,7 +179,7 @@ fn paths(call: &ResourceRequest) -> (String, String, Option<String>) {
     }
 }
 
-/// A selector as a client writes it on a command line.
+/// Formats a label selector as in a query.
 fn selector_text(selector: &Value) -> String {
     let plain =
         selector.get("matchLabels").or(if selector.get("matchExpressions").is_some() { None } else { Some(selector) });
@@ -198,15 +199,4 @@ fn selector_text(selector: &Value) -> String {
         });
     }
     parts.join(",")
-}
-
-/// The Scale of the object that a change answered with.
-fn reshaped(call: &ResourceRequest, form: ResponseFormat, response: Response) -> Result<Response, Status> {
-    let crate::http::request::Content::Whole(bytes) = &response.content else { return Ok(response) };
-    let object: Value = api::codec::json::value(bytes).unwrap_or_default();
-    let mut answer = answered(form, response.code.as_u16(), &shown(call, &object))?;
-    for warning in response.headers.get_all(WARNING) {
-        answer.headers.append(WARNING, warning.clone());
-    }
-    Ok(answer)
 }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 /// 404 if the account does not exist; 400, 409 or 422 for an invalid request.
 pub async fn request(call: &ResourceRequest) -> Result<Response, Status> {
     write_options("CreateOptions", &call.query)?;
-    let mut request = decode::plain(&call.request)?.unwrap_or_else(|| json!({}));
+    let mut request = decode::untyped(&call.request)?.unwrap_or_else(|| json!({}));
     identify(&mut request)?;
     let ResourceRequest { target, room, .. } = call;
     let wanted = token_request::wanted(&request, &target.namespace, &target.name)?;

@@ -1,7 +1,7 @@
 //! Request and response types that do not depend on sockets. The HTTPS listener, the simulator and tests all use them.
-use crate::identity::User;
 use crate::limits::{AGENT_BYTES_MAX, WARNING_BYTES, WARNINGS_BYTES_MAX};
 use api::status::Status;
+use api::user::UserInfo;
 use bytes::Bytes;
 use futures::Stream;
 use futures::future::BoxFuture;
@@ -19,7 +19,7 @@ pub struct Request {
     pub headers: HeaderMap,
     pub body: Bytes,
     /// The user authenticated by the transport (client certificate), if any.
-    pub user: Option<User>,
+    pub user: Option<UserInfo>,
     /// The client's address; `None` for in-process requests.
     pub from: Option<IpAddr>,
 }

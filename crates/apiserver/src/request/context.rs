@@ -2,11 +2,11 @@
 //! Audit events, metrics and the notes of commands are built from them.
 use crate::authorization::attributes;
 use crate::http::request::Request;
-use crate::identity::{MASTERS, User};
 use crate::limits::AUDIT_ID_BYTES_MAX;
 use crate::request::info::RequestInfo;
 use api::audit::Facts;
 use api::authorization::AuthorizationAttributes;
+use api::user::{MASTERS, UserInfo};
 use bytes::Bytes;
 use hyper::Uri;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
@@ -55,8 +55,8 @@ pub struct RequestContext {
     pub received: u64,
     pub began: rt::Instant,
     /// The authenticated user; `None` before authentication.
-    pub user: Option<User>,
-    pub acts_as: Option<User>,
+    pub user: Option<UserInfo>,
+    pub acts_as: Option<UserInfo>,
     pub verb: &'static str,
     pub target: Option<Arc<RequestInfo>>,
     /// The target's kind is served, so its names may be used as metric labels.
@@ -101,7 +101,7 @@ impl RequestContext {
 
     /// The user whose permissions apply.
     #[must_use]
-    pub fn actor(&self) -> Option<&User> {
+    pub fn actor(&self) -> Option<&UserInfo> {
         self.acts_as.as_ref().or(self.user.as_ref())
     }
 

@@ -1,7 +1,6 @@
 //! An authorized request for a resource whose kind is known: the input of every handler.
 use crate::encoding::negotiation::ResponseFormat;
 use crate::http::request::Request;
-use crate::identity::User;
 use crate::request::context::RequestOrigin;
 use crate::request::info::RequestInfo;
 use crate::request::options::Parameters;
@@ -9,13 +8,14 @@ use crate::state::ServerState;
 use api::kind::Kind;
 use api::object::key::Key;
 use api::status::Status;
+use api::user::UserInfo;
 use std::sync::Arc;
 use store::view::View;
 
 pub struct ResourceRequest {
     pub room: Arc<ServerState>,
     pub request: Request,
-    pub user: User,
+    pub user: UserInfo,
     pub target: Arc<RequestInfo>,
     pub kind: Arc<Kind>,
     pub query: Parameters,

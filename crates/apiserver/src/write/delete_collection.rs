@@ -1,5 +1,4 @@
-//! DELETE of a collection: what the selectors take of one view, in batches that each are one command.
-use crate::encoding::decode;
+//! DELETE of a collection: deletes the selected objects in batches, with one command for each batch.
 use crate::http::request::Response;
 use crate::limits::{DELETE_BATCH, DELETE_BATCH_BYTES, WRITE_ATTEMPTS};
 use crate::read::consistency;
@@ -7,21 +6,20 @@ use crate::read::list::{answered, page};
 use crate::read::selection::Selection;
 use crate::request::options::{DeleteOptions, list_options};
 use crate::request::resource::ResourceRequest;
-use crate::verbs::delete::{DeleteOutcome, plan, read_options};
+use crate::write::deletion;
 use crate::write::submit::submit;
-use api::command::{Change, Condition, Write};
 use api::object::Object;
 use api::status::Status;
 use serde_json::json;
 use std::sync::Arc;
 
 /// # Errors
-/// As `list` and `delete`; what was deleted before an error stays deleted.
+/// As list and delete. Objects that were deleted before an error stay deleted.
 pub async fn delete_collection(call: &ResourceRequest) -> Result<Response, Status> {
-    let options = read_options(call)?;
+    let options = deletion::read_options(call)?;
     let list = list_options(&call.query, false)?;
     let selection = Selection::new(call, &list)?;
-    // The page that a list would give, for a limit means no more than that.
+    // With a limit, only the page that a list would return is deleted.
     let mut objects = page(call, &list, &selection).await?.objects;
     objects.truncate(list.limit.unwrap_or(usize::MAX));
     if !options.dry_run {
@@ -33,7 +31,8 @@ pub async fn delete_collection(call: &ResourceRequest) -> Result<Response, Statu
     answered(call, meta, objects).await
 }
 
-/// Runs of objects that one command can take away: not too many, and not too large should they be written once more.
+/// Splits the objects into batches that fit one command, even if every object must be rewritten with a deletion
+/// timestamp.
 fn batches<T>(objects: &[T], size: impl Fn(&T) -> usize) -> Vec<&[T]> {
     let (mut batches, mut rest) = (Vec::new(), objects);
     while !rest.is_empty() {
@@ -52,26 +51,15 @@ fn batches<T>(objects: &[T], size: impl Fn(&T) -> usize) -> Vec<&[T]> {
     batches
 }
 
-/// One command for all; if somebody changed one of them meanwhile, again with those that are still there.
+/// Deletes a batch in one command. After a conflict, retries with the objects that still exist.
 async fn delete_batch(call: &ResourceRequest, options: &DeleteOptions, batch: &[Arc<Object>]) -> Result<(), Status> {
     for _ in 0..WRITE_ATTEMPTS {
         let view = consistency::newest(&call.room).await?;
         let mut writes = Vec::with_capacity(batch.len());
         for object in batch {
-            // The uid says whether it is still the object that was selected.
+            // Skip an object that was recreated under the same name.
             let Some(current) = view.get_key(&object.key).filter(|current| current.uid == object.uid) else { continue };
-            match plan(call, &view, options, current)? {
-                DeleteOutcome::Nothing => {}
-                DeleteOutcome::Gone(more) => writes.extend(more),
-                DeleteOutcome::Begin(value) => {
-                    let change = Change::Put(decode::stored(call, &value)?);
-                    writes.push(Write {
-                        key: current.key.clone(),
-                        condition: Condition::Revision(current.revision),
-                        change,
-                    });
-                }
-            }
+            writes.extend(deletion::plan(call, &view, options, current)?.into_writes(call, current)?);
         }
         if writes.is_empty() || submit(call, view.revision(), writes).await?.is_ok() {
             return Ok(());

@@ -1,16 +1,18 @@
-//! An object on its way into the log: what a client may not set is taken out, what the server sets is put in.
-//! It works on decoded JSON and asks nobody.
+//! Object metadata on writes: checks it against the URL and the stored object, clears fields that clients may not set,
+//! and fills those that the server owns.
 use crate::request::resource::ResourceRequest;
 use api::kind::Kind;
+use api::kinds;
 use api::object::Object;
 use api::status::{Cause, Status};
+use api::validation::invalid::invalid;
 use serde_json::{Map, Value, json};
 
-/// The object's metadata; made if it is missing or null.
+/// The object's metadata, created if it is missing or null.
 ///
 /// # Errors
-/// 400 if the object or its metadata is of the wrong type.
-pub fn meta<'a>(kind: &Kind, value: &'a mut Value) -> Result<&'a mut Map<String, Value>, Status> {
+/// 400 if the object or its metadata has the wrong type.
+pub fn fields_mut<'a>(kind: &Kind, value: &'a mut Value) -> Result<&'a mut Map<String, Value>, Status> {
     let wrong = || {
         Status::bad_request(format!("{} in version {:?} cannot be handled as a {}", kind.kind, kind.version, kind.kind))
     };
@@ -22,16 +24,16 @@ pub fn meta<'a>(kind: &Kind, value: &'a mut Value) -> Result<&'a mut Map<String,
     meta.as_object_mut().ok_or_else(wrong)
 }
 
-/// A text of the metadata; absent and empty are the same.
+/// A string field of the metadata; empty if it is absent.
 #[must_use]
-pub fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value.get("metadata").and_then(|meta| meta.get(member)).and_then(Value::as_str).unwrap_or_default()
+pub fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    value.get("metadata").and_then(|meta| meta.get(field)).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Checks `apiVersion` and `kind` of a body against what the URL says; missing ones are put in.
+/// Checks `apiVersion` and `kind` against the URL, and fills them in if they are missing.
 ///
 /// # Errors
-/// 400 in Kubernetes' words.
+/// 400 if they differ.
 pub fn check_type_meta(kind: &Kind, value: &mut Value) -> Result<(), Status> {
     let api_version = kind.api_version();
     let object = value.as_object_mut().ok_or_else(|| {
@@ -39,16 +41,16 @@ pub fn check_type_meta(kind: &Kind, value: &mut Value) -> Result<(), Status> {
             format!("the object provided is unrecognized (must be of type {}): it is no JSON object", kind.kind);
         Status::bad_request(message)
     })?;
-    for (member, want) in [("apiVersion", api_version.as_str()), ("kind", &*kind.kind)] {
-        match object.get(member) {
+    for (field, want) in [("apiVersion", api_version.as_str()), ("kind", &*kind.kind)] {
+        match object.get(field) {
             None | Some(Value::Null) => {
-                object.insert(member.into(), want.into());
+                object.insert(field.into(), want.into());
             }
             Some(Value::String(have)) if have.is_empty() => {
-                object.insert(member.into(), want.into());
+                object.insert(field.into(), want.into());
             }
             Some(Value::String(have)) if have == want => {}
-            Some(Value::String(have)) if member == "kind" => {
+            Some(Value::String(have)) if field == "kind" => {
                 let version = kind.version.as_ref();
                 let message = format!(
                     "{have} in version {version:?} cannot be handled as a {want}: it is of another kind than the URL"
@@ -67,13 +69,13 @@ pub fn check_type_meta(kind: &Kind, value: &mut Value) -> Result<(), Status> {
     Ok(())
 }
 
-/// Puts in the URL's namespace.
+/// Sets the namespace from the URL.
 ///
 /// # Errors
-/// 400 if the body names another.
+/// 400 if the body names another namespace.
 pub fn set_namespace(call: &ResourceRequest, value: &mut Value) -> Result<(), Status> {
     let namespace = call.target.namespace.as_str();
-    let meta = meta(&call.kind, value)?;
+    let meta = fields_mut(&call.kind, value)?;
     match meta.get("namespace").and_then(Value::as_str).unwrap_or_default() {
         "" => {}
         have if have == namespace => {}
@@ -92,57 +94,62 @@ pub fn set_namespace(call: &ResourceRequest, value: &mut Value) -> Result<(), St
     Ok(())
 }
 
-/// Kinds whose generation counts changes of what is desired; the others have none. Custom kinds always have one.
-fn counts_generation(kind: &Kind) -> bool {
-    kind.custom()
-        || (kind.subresource("status").is_some()
-            && !matches!(
-                &*kind.kind,
-                "Node"
-                    | "Namespace"
-                    | "PersistentVolume"
-                    | "PersistentVolumeClaim"
-                    | "Service"
-                    | "ResourceQuota"
-                    | "ReplicationController"
-                    | "CertificateSigningRequest"
-                    | "APIService"
-                    | "VolumeAttachment"
-            ))
-        || matches!(
-            &*kind.kind,
-            "ReplicationController"
-                | "EndpointSlice"
-                | "NetworkPolicy"
-                | "MutatingWebhookConfiguration"
-                | "ValidatingWebhookConfiguration"
-                | "ValidatingAdmissionPolicyBinding"
-        )
+/// # Errors
+/// 400 if the object's name is not that of the URL.
+pub fn check_name(call: &ResourceRequest, value: &Value) -> Result<(), Status> {
+    let (name, in_url) = (text(value, "name"), &call.target.name);
+    if name == in_url {
+        return Ok(());
+    }
+    Err(Status::bad_request(format!("the name of the object ({name}) does not match the name on the URL ({in_url})")))
 }
 
-/// Kinds whose creator also says what their status is: a node brings its own, and so do tests that bring a node.
-fn keeps_status(kind: &Kind) -> bool {
-    matches!(&*kind.kind, "Node" | "APIService") || kind.subresource("status").is_none()
+/// # Errors
+/// 400 if the body of a PUT has no name.
+pub fn require_name(call: &ResourceRequest, value: &Value) -> Result<(), Status> {
+    if !text(value, "name").is_empty() {
+        return Ok(());
+    }
+    let in_url = &call.target.name;
+    let message = format!("the name of the object ({in_url} based on URL) was undeterminable: name must be provided");
+    Err(Status::bad_request(message))
 }
 
-/// What a new object does not bring along.
+#[must_use]
+pub fn has_resource_version(value: &Value) -> bool {
+    !text(value, "resourceVersion").is_empty()
+}
+
+/// Whether the server must choose the name of a new object.
+#[must_use]
+pub fn needs_generated_name(value: &Value) -> bool {
+    text(value, "name").is_empty() && !text(value, "generateName").is_empty()
+}
+
+/// Sets the name to `generateName` with a random suffix.
+pub fn generate_name(value: &mut Value) {
+    value["metadata"]["name"] = api::validation::names::generate(text(value, "generateName"), rt::random()).into();
+}
+
+/// Clears the fields that a client may not set on a new object, and sets the first generation.
 ///
 /// # Errors
 /// 400 for metadata of the wrong type.
 pub fn reset_for_create(kind: &Kind, value: &mut Value) -> Result<(), Status> {
-    let meta = meta(kind, value)?;
-    for member in
+    let meta = fields_mut(kind, value)?;
+    for field in
         ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink", "resourceVersion"]
     {
-        meta.remove(member);
+        meta.remove(field);
     }
-    meta.retain(|_, member| !member.is_null());
-    if counts_generation(kind) {
+    meta.retain(|_, field| !field.is_null());
+    if kinds::strategy(kind).generation {
         meta.insert("generation".into(), 1.into());
     } else {
         meta.remove("generation");
     }
-    if !keeps_status(kind)
+    if kind.subresource("status").is_some()
+        && !kinds::strategy(kind).status_on_create
         && let Some(object) = value.as_object_mut()
     {
         object.remove("status");
@@ -150,25 +157,25 @@ pub fn reset_for_create(kind: &Kind, value: &mut Value) -> Result<(), Status> {
     Ok(())
 }
 
-/// Members of the metadata that no update changes.
-const KEPT: [&str; 6] =
+/// Metadata fields that an update cannot change.
+const SERVER_OWNED: [&str; 6] =
     ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation", "generateName"];
 
-/// What an update of an object's main resource takes over from the object as it is.
+/// Copies the server-owned fields, and the status if it is a subresource, from the stored object.
 ///
 /// # Errors
 /// 400 for metadata of the wrong type.
 pub fn keep_server_fields(kind: &Kind, old: &Value, new: &mut Value) -> Result<(), Status> {
     let old_meta = old.get("metadata");
-    let meta = meta(kind, new)?;
-    for member in KEPT {
-        match old_meta.and_then(|meta| meta.get(member)) {
-            Some(kept) => meta.insert(member.into(), kept.clone()),
-            None => meta.remove(member),
+    let meta = fields_mut(kind, new)?;
+    for field in SERVER_OWNED {
+        match old_meta.and_then(|meta| meta.get(field)) {
+            Some(kept) => meta.insert(field.into(), kept.clone()),
+            None => meta.remove(field),
         };
     }
     meta.remove("selfLink");
-    meta.retain(|_, member| !member.is_null());
+    meta.retain(|_, field| !field.is_null());
     if kind.subresource("status").is_some()
         && let Some(object) = new.as_object_mut()
     {
@@ -180,69 +187,16 @@ pub fn keep_server_fields(kind: &Kind, old: &Value, new: &mut Value) -> Result<(
     Ok(())
 }
 
-/// Kinds whose status brings no labels, as their strategies in Kubernetes have it.
-const UNLABELLED: [&str; 9] = [
-    "APIService",
-    "CustomResourceDefinition",
-    "Deployment",
-    "FlowSchema",
-    "PriorityLevelConfiguration",
-    "ResourceClaim",
-    "ServiceCIDR",
-    "ValidatingAdmissionPolicy",
-    "VolumeAttachment",
-];
-
-/// The object as it is, with the status (and what of the metadata goes with it) of `new`.
-#[must_use]
-pub fn with_status(kind: &Kind, old: &Value, new: &Value) -> Value {
-    let mut result = old.clone();
-    match new.get("status") {
-        Some(status) if !status.is_null() => result["status"] = status.clone(),
-        _ => {
-            if let Some(object) = result.as_object_mut() {
-                object.remove("status");
-            }
-        }
-    }
-    if kind.custom() {
-        return result;
-    }
-    take_meta(&mut result, new, &["annotations", "managedFields"]);
-    if labelled_with_status(kind) {
-        take_meta(&mut result, new, &["labels"]);
-    }
-    result
-}
-
-/// Whether who writes the status may write labels too.
-#[must_use]
-pub fn labelled_with_status(kind: &Kind) -> bool {
-    !kind.custom() && !UNLABELLED.contains(&&*kind.kind)
-}
-
-/// Of the metadata, these members as they are in `new`.
-pub fn take_meta(object: &mut Value, new: &Value, members: &[&str]) {
-    let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return };
-    for member in members {
-        let wanted = new.get("metadata").and_then(|meta| meta.get(*member));
-        match wanted.filter(|wanted| wanted.is_object() || wanted.is_array()) {
-            Some(wanted) => meta.insert((*member).into(), wanted.clone()),
-            None => meta.remove(*member),
-        };
-    }
-}
-
-/// Raises the generation if anything but metadata and status changed.
-pub fn count_generation(kind: &Kind, old: &Value, new: &mut Value) {
-    if !counts_generation(kind) || !desired_differs(kind, old, new) {
+/// Increments the generation if anything other than metadata and status changed.
+pub fn update_generation(kind: &Kind, old: &Value, new: &mut Value) {
+    if !kinds::strategy(kind).generation || !desired_differs(kind, old, new) {
         return;
     }
-    bump(old, new);
+    increment_generation(old, new);
 }
 
-/// One generation on.
-pub fn bump(old: &Value, new: &mut Value) {
+/// Sets the generation to that of `old` plus one.
+pub fn increment_generation(old: &Value, new: &mut Value) {
     let generation = old.get("metadata").and_then(|meta| meta.get("generation")).and_then(Value::as_i64).unwrap_or(0);
     new["metadata"]["generation"] = (generation + 1).into();
 }
@@ -250,30 +204,24 @@ pub fn bump(old: &Value, new: &mut Value) {
 fn desired_differs(kind: &Kind, old: &Value, new: &Value) -> bool {
     let (Some(old), Some(new)) = (old.as_object(), new.as_object()) else { return true };
     let split = kind.subresource("status").is_some() || !kind.custom();
-    let counted =
-        |member: &str| !matches!(member, "metadata" | "apiVersion" | "kind") && !(split && member == "status");
-    old.keys().chain(new.keys()).filter(|member| counted(member)).any(|member| old.get(member) != new.get(member))
+    let counted = |field: &str| !matches!(field, "metadata" | "apiVersion" | "kind") && !(split && field == "status");
+    old.keys().chain(new.keys()).filter(|field| counted(field)).any(|field| old.get(field) != new.get(field))
 }
 
-/// Whether deletion has begun and nothing holds the object any more: no finalizer, and no grace to wait for.
+/// Whether the object is being deleted and waits for neither a finalizer nor a grace period.
 #[must_use]
 pub fn can_be_removed(kind: &Kind, value: &Value) -> bool {
     let Some(meta) = value.get("metadata") else { return false };
     let empty = |list: Option<&Value>| list.and_then(Value::as_array).is_none_or(Vec::is_empty);
-    let held = &*kind.kind == "Namespace"
-        && kind.group.is_empty()
-        && !empty(value.get("spec").and_then(|spec| spec.get("finalizers")));
     meta.get("deletionTimestamp").is_some_and(Value::is_string)
         && meta.get("deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or(0) == 0
         && empty(meta.get("finalizers"))
-        && !held
+        && !(kinds::strategy(kind).delete.is_blocked)(value)
 }
 
-/// Finalizers that an update adds to an object whose deletion has begun.
-///
 /// # Errors
-/// 422: nothing may be held back any more.
-pub fn no_new_finalizers(kind: &Kind, old: &Value, new: &Value) -> Result<(), Status> {
+/// 422 if an update adds a finalizer to an object that is being deleted.
+pub fn check_no_new_finalizers(kind: &Kind, old: &Value, new: &Value) -> Result<(), Status> {
     if text(old, "deletionTimestamp").is_empty() {
         return Ok(());
     }
@@ -294,19 +242,8 @@ pub fn no_new_finalizers(kind: &Kind, old: &Value, new: &Value) -> Result<(), St
     Err(invalid(kind, text(new, "name"), vec![cause]))
 }
 
-/// 422 for an object, in Kubernetes' words.
-#[must_use]
-pub fn invalid(kind: &Kind, name: &str, causes: Vec<Cause>) -> Status {
-    let told: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
-    let told = if told.len() == 1 { told.concat() } else { format!("[{}]", told.join(", ")) };
-    let what = api::status::qualified(&kind.group, &kind.kind);
-    let mut status = Status::new(422, "Invalid", format!("{what} {name:?} is invalid: {told}"));
-    status.causes = causes;
-    status.about(&kind.group, &kind.kind, name)
-}
-
-/// Where Kubernetes would keep the target; some of its messages say so.
-fn stored_at(call: &ResourceRequest) -> String {
+/// The object's key in Kubernetes' etcd, which one error message contains.
+fn etcd_key(call: &ResourceRequest) -> String {
     let group = if call.kind.custom() { format!("{}/", call.kind.group) } else { String::new() };
     let namespace = match call.target.namespace.as_str() {
         "" => String::new(),
@@ -315,28 +252,28 @@ fn stored_at(call: &ResourceRequest) -> String {
     format!("/registry/{group}{}/{namespace}{}", call.kind.plural, call.target.name)
 }
 
-/// Checks the uid and resourceVersion that a body carries against the object as it is.
+/// Treats the `uid` and `resourceVersion` of a body as preconditions on the stored object.
 ///
 /// # Errors
-/// 409 if one differs, 400 if the resourceVersion is no number.
-pub fn same_object(call: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
+/// 409 if one differs, 400 if the `resourceVersion` is not a number.
+pub fn check_preconditions(call: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
     let uid = text(body, "uid");
     if !uid.is_empty() && uid != current.uid.to_string() {
-        let why = format!(
+        let reason = format!(
             "StorageError: invalid object, Code: 4, Key: {}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID \
              in precondition: {uid}, UID in object meta: {}",
-            stored_at(call),
+            etcd_key(call),
             current.uid
         );
-        return Err(call.conflict(&why));
+        return Err(call.conflict(&reason));
     }
-    same_revision(call, current, body)
+    check_resource_version(call, current, body)
 }
 
-/// As `same_object` for a patch, which has no uid to go by but changes what it names.
+/// As `check_preconditions`, for a patch: a different `uid` is an attempt to change an immutable field.
 ///
 /// # Errors
-/// 422 if the uid would change, 409 and 400 as `same_object`.
+/// 422 if the `uid` would change; 409 and 400 as `check_preconditions`.
 pub fn check_uid_unchanged(call: &ResourceRequest, current: &Object, patched: &Value) -> Result<(), Status> {
     let uid = text(patched, "uid");
     if !uid.is_empty() && uid != current.uid.to_string() {
@@ -344,10 +281,10 @@ pub fn check_uid_unchanged(call: &ResourceRequest, current: &Object, patched: &V
         let cause = Cause { reason: "FieldValueInvalid", message, field: "metadata.uid".into() };
         return Err(invalid(&call.kind, &call.target.name, vec![cause]));
     }
-    same_revision(call, current, patched)
+    check_resource_version(call, current, patched)
 }
 
-fn same_revision(call: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
+fn check_resource_version(call: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
     let version = text(body, "resourceVersion");
     if !version.is_empty() && crate::request::options::revision(version)? != current.revision {
         return Err(call.conflict(crate::request::resource::MODIFIED));

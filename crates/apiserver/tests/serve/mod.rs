@@ -2,9 +2,9 @@
 #![allow(dead_code, reason = "each test uses its part")]
 pub mod clock;
 
+use api::user::UserInfo;
 use apiserver::http::request::{Content, Duplex, Request};
 use apiserver::http::{Identity, Server};
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use apiserver::streams::nodes::{Nodes, PodStream, What};
@@ -127,13 +127,13 @@ pub async fn ask(
     headers: &[&str],
     body: impl Into<bytes::Bytes>,
 ) -> Reply {
-    ask_as(server, Some(User::new("admin", &["system:masters"])), method, path, headers, body).await
+    ask_as(server, Some(UserInfo::new("admin", &["system:masters"])), method, path, headers, body).await
 }
 
 /// Sends a request as `user`, or unauthenticated.
 pub async fn ask_as(
     server: &ApiServer,
-    user: Option<User>,
+    user: Option<UserInfo>,
     method: &str,
     path: &str,
     headers: &[&str],

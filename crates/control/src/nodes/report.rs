@@ -4,7 +4,7 @@ use crate::nodes::validation;
 use api::command::{Change, Condition, Write};
 use api::object::key::Key;
 use api::object::{Object, Uid};
-use apiserver::admission::node_restriction::{changed_node, new_node};
+use apiserver::admission::node_restriction::{check_new_node, check_node_update};
 use serde_json::{Map, Value};
 use store::view::View;
 
@@ -21,7 +21,7 @@ pub(crate) fn register(view: &View, node: &str, mut given: Value) -> Result<Opti
     }
     let key = Key::new("nodes", "", node);
     let Some(old) = view.get_key(&key) else {
-        new_node(node, node, &given).or_else(|| foreign(node, &given)).map_or(Ok(()), Err)?;
+        check_new_node(node, node, &given).or_else(|| foreign(node, &given)).map_or(Ok(()), Err)?;
         merge(&mut given["metadata"], "annotations", &Value::Null);
         given["metadata"]["annotations"][LINK_ANNOTATION] = "true".into();
         validation::created(&key.resource, &mut given)?;
@@ -37,7 +37,7 @@ pub(crate) fn register(view: &View, node: &str, mut given: Value) -> Result<Opti
         new["status"] = status(&new["status"], given["status"].take());
         validation::complete(&key.resource, &mut new)?;
     }
-    changed_node(node, node, &before, &new).map_or(Ok(()), Err)?;
+    check_node_update(node, node, &before, &new).map_or(Ok(()), Err)?;
     validation::updated(&key.resource, &before, &mut new)?;
     changed(old, &new)
 }

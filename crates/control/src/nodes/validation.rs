@@ -31,9 +31,7 @@ pub(crate) fn created(resource: &str, value: &mut Value) -> Result<(), String> {
 /// Validates an object whose status is new. The quality of service of a pod stays, if the node does not tell it.
 pub(crate) fn updated(resource: &str, old: &Value, new: &mut Value) -> Result<(), String> {
     let kind = kind(resource)?;
-    if new["status"]["qosClass"].is_null() && old["status"]["qosClass"].is_string() {
-        new["status"]["qosClass"] = old["status"]["qosClass"].clone();
-    }
     schema::check_fields(kind, new).map_err(words)?;
+    (api::kinds::strategy(kind).subresource("status").reset_fields)(old, new);
     api::validation::update(kind, old, new, "status").map_err(words)
 }

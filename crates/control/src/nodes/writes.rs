@@ -114,7 +114,7 @@ impl Author {
     /// The value, if others may use the addresses that the status at `member` tells.
     fn sound(&self, given: Value, member: &str) -> Result<Value, Refused> {
         let status = if member.is_empty() { &given } else { &given[member] };
-        match addresses::objection(status, self.local) {
+        match addresses::check_status(status, self.local) {
             Some(why) => Err(why),
             None => Ok(given),
         }

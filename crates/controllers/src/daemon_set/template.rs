@@ -1,13 +1,12 @@
 //! Adds the default tolerations, revision labels and node affinity to a DaemonSet's pod template.
 use super::labels::HASH;
 use crate::framework::pods::Pod;
+use api::kinds::apps::daemon_set::template_generation;
 use api::unstructured::{annotation, at, flag, list, number, set, text};
 use serde_json::{Value, json};
 
 /// The pod label that holds the generation of the template.
 const GENERATION: &str = "pod-template-generation";
-/// The annotation in which the API server counts changes of the template.
-const GENERATION_OF_SET: &str = "deprecated.daemonset.template.generation";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 /// The taints that all daemon pods tolerate, so that they keep running on unhealthy or cordoned nodes.
@@ -26,7 +25,7 @@ const TOLERATED_WITH_HOST_NETWORK: (&str, &str) = ("node.kubernetes.io/network-u
 pub(super) fn build(value: &Value, hash: &str) -> Value {
     let mut template = at(value, "/spec/template").clone();
     add_tolerations(&mut template);
-    let counted = annotation(value, GENERATION_OF_SET).parse().ok();
+    let counted = annotation(value, template_generation::ANNOTATION).parse().ok();
     let generation: Option<i64> = counted.or_else(|| number(value, "/metadata/generation"));
     if let Some(generation) = generation {
         set(&mut template, &["metadata", "labels", GENERATION], generation.to_string());

@@ -14,6 +14,6 @@ pub(crate) fn body(resource: &str, value: &Value) -> Option<Body> {
 /// The message with which admission would reject a client's request.
 pub(crate) fn admit(view: &View, resource: &str, display_name: &str, value: &mut Value) -> Result<(), String> {
     let Some(kind) = api::kinds::builtin().iter().find(|kind| &*kind.resource == resource) else { return Ok(()) };
-    api::kinds::default(kind, value);
-    api::admission::admit_controller_object(kind, view, display_name, value).map_err(|status| status.message.clone())
+    api::admission::admit_controller_object(kind, view, view.time(), display_name, value)
+        .map_err(|status| status.message.clone())
 }

@@ -185,8 +185,6 @@ pub(crate) fn from_template(
     set(&mut pod, &["metadata", "generation"], 1);
     set(&mut pod, &["metadata", "ownerReferences"], vec![owner]);
     admit(view, "pods", display_name, &mut pod)?;
-    let status = api::kinds::core::pod::qos::initial_status(at(&pod, "/spec"));
-    set(&mut pod, &["status"], status);
     Ok(pod)
 }
 

@@ -1,7 +1,7 @@
 //! Builds the writes of controllers. Each is conditional on the revision that was read. Deletions respect grace periods
 //! and finalizers, as in the API server.
 use crate::framework::objects::body;
-use crate::limits::{COMMAND_BYTES, GRACE_SECONDS, SWEEP_WRITES};
+use crate::limits::{COMMAND_BYTES, SWEEP_WRITES};
 use api::command::{Change, Condition, Write};
 use api::object::Object;
 use api::object::key::Key;
@@ -71,12 +71,11 @@ fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Opt
     if object.facet.deleting.is_some() {
         return None;
     }
-    let pod = &*object.key.resource == "pods";
-    let grace = if pod { grace_seconds(object, &value) } else { 0 };
+    let grace = (api::kinds::strategy_of(&object.key.resource).delete.grace_seconds)(&value, None);
     if grace == 0 && list(&value, "/metadata/finalizers").is_empty() && finalizer.is_empty() {
         return Some(remove(object));
     }
-    let millis = u64::try_from(grace).unwrap_or(0).saturating_mul(1_000);
+    let millis = grace.saturating_mul(1_000);
     set(&mut value, &["metadata", "deletionTimestamp"], Millis(now.0.saturating_add(millis)).rfc3339());
     set(&mut value, &["metadata", "deletionGracePeriodSeconds"], grace);
     if !finalizer.is_empty() {
@@ -88,16 +87,6 @@ fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Opt
         bump_generation(&mut value);
     }
     replace(object, &value)
-}
-
-/// Returns a pod's grace period, which is zero if it is unbound or finished. A StatefulSet's pod gets at least one
-/// second, so its name is not reused before the node confirms the termination.
-fn grace_seconds(object: &Object, pod: &Value) -> i64 {
-    if text(pod, "/spec/nodeName").is_empty() || matches!(text(pod, "/status/phase"), "Succeeded" | "Failed") {
-        return 0;
-    }
-    let stays = object.facet.controller().is_some_and(|owner| &*owner.kind == "StatefulSet");
-    number(pod, "/spec/terminationGracePeriodSeconds").unwrap_or(GRACE_SECONDS).max(i64::from(stays))
 }
 
 /// Removes `finalizer`, or removes an object that is being deleted if this was its last finalizer. A pod with a grace

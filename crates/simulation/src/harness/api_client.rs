@@ -3,8 +3,8 @@
 use crate::adapters::sessions::{Addresses, Endpoint};
 use crate::evidence::api_calls::{ApiCall, Speech};
 use crate::world::trace::Node;
+use api::user::UserInfo;
 use apiserver::http::request::{Content, Request};
-use apiserver::identity::User;
 use apiserver::server::ApiServer;
 use futures::StreamExt as _;
 use futures::future::select;
@@ -124,8 +124,8 @@ fn request(asked: Asked) -> Option<Request> {
     let body = if asked.body.is_null() { Vec::new() } else { serde_json::to_vec(&asked.body).ok()? };
     let user = match asked.user.as_str() {
         "" if !asked.token.is_empty() => None,
-        "" => Some(User::new(MASTER, &["system:masters"])),
-        user => Some(User::new(user, &[])),
+        "" => Some(UserInfo::new(MASTER, &["system:masters"])),
+        user => Some(UserInfo::new(user, &[])),
     };
     Some(Request {
         method: Method::from_bytes(asked.method.as_bytes()).ok()?,

@@ -3,7 +3,7 @@ use crate::kinds::admissionregistration::webhook_configuration::{
     FAILURE, MATCH, validate_match_conditions, validate_rule, validate_selectors,
 };
 use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
-use crate::kinds::strategy::Strategy;
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::validation::checks::{child_path, invalid_each, items, one_of, optional_one_of, require_text, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -14,6 +14,8 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "validatingadmissionpolicies.admissionregistration.k8s.io",
     default: |_, object| default(object_mut(object, "spec")),
     validate: |_, object, errors| validate(object, errors),
+    generation: true,
+    subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     ..Strategy::NONE
 };
 

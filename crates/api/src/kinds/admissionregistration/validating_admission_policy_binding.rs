@@ -14,6 +14,7 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "validatingadmissionpolicybindings.admissionregistration.k8s.io",
     default: |_, object| default(object_mut(object, "spec")),
     validate: |_, object, errors| validate(&object["spec"], errors),
+    generation: true,
     ..Strategy::NONE
 };
 

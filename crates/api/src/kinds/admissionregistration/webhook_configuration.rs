@@ -16,6 +16,7 @@ pub const MUTATING_STRATEGY: Strategy = Strategy {
     default: |_, object| default(object),
     validate: |_, object, errors| validate(object, true, errors),
     columns: COLUMNS,
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -5,8 +5,10 @@ pub mod names;
 pub(crate) mod validation;
 mod version;
 
+use crate::admission::request::AdmissionRequest;
 use crate::kinds::defaults::{object_mut, set};
-use crate::kinds::strategy::Strategy;
+use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy, copy_field};
+use crate::status::Status;
 use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {
@@ -16,8 +18,19 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validation::validate(object, errors),
     validate_create: |_, object, errors| validation::validate_create(object, errors),
     validate_update: |_, old, new, errors| validation::validate_update(old, new, errors),
+    generation: true,
+    subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
+    prepare: establish,
+    warnings,
+    delete: DeleteStrategy {
+        mark_terminating: |definition, now| names::terminate(definition, &now.rfc3339()),
+        ..DeleteStrategy::NONE
+    },
     ..Strategy::NONE
 };
+
+/// Keeps a deleted definition until all its objects are deleted. The CustomResourceDefinition controller removes it.
+pub const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 fn default(spec: &mut Value) {
     set(object_mut(spec, "conversion"), "strategy", json!("None"));
@@ -26,5 +39,46 @@ fn default(spec: &mut Value) {
         let names = object_mut(spec, "names");
         set(names, "singular", json!(kind.to_lowercase()));
         set(names, "listKind", json!(format!("{kind}List")));
+    }
+}
+
+/// Accepts the names and sets the Established condition in the same write, so the kind is served as soon as the write is applied.
+fn establish(request: &AdmissionRequest<'_>, definition: &mut Value) -> Result<(), Status> {
+    add_finalizer(definition);
+    copy_field(request.old.unwrap_or(&Value::Null), definition, "status");
+    let mut accepted = names::AcceptedNames::default();
+    for other in request.cluster.list(&request.kind.resource, None) {
+        accepted.note(definition, &other.value());
+    }
+    names::update_status(definition, &accepted, &request.now.rfc3339());
+    Ok(())
+}
+
+fn add_finalizer(value: &mut Value) {
+    let meta = &mut value["metadata"];
+    if !meta["deletionTimestamp"].is_null() {
+        return;
+    }
+    match meta["finalizers"].as_array_mut() {
+        Some(list) if list.iter().any(|finalizer| finalizer == FINALIZER) => {}
+        Some(list) => list.push(FINALIZER.into()),
+        None => meta["finalizers"] = json!([FINALIZER]),
+    }
+}
+
+fn warnings(definition: &Value) -> Vec<String> {
+    let warning = "x-kubernetes-validations: rules in CEL are kept, and not evaluated by this server yet";
+    has_cel_rules(&definition["spec"]).then(|| warning.to_owned()).into_iter().collect()
+}
+
+/// Whether any nested schema has CEL validation rules.
+fn has_cel_rules(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.iter().any(|(name, value)| {
+            name == "x-kubernetes-validations" && value.as_array().is_some_and(|rules| !rules.is_empty())
+                || has_cel_rules(value)
+        }),
+        Value::Array(items) => items.iter().any(has_cel_rules),
+        _ => false,
     }
 }

@@ -1,6 +1,6 @@
 //! APIService: names the server that serves a group and version.
 use crate::kinds::defaults::{object_mut, set};
-use crate::kinds::strategy::Strategy;
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{child_path, invalid_each, number, require_text, text, validate_port_number};
@@ -14,6 +14,8 @@ pub const STRATEGY: Strategy = Strategy {
     validate_name: |_, name| names::path_segment(name),
     validate: |_, object, errors| validate(object, errors),
     columns: COLUMNS,
+    status_on_create: true,
+    subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     ..Strategy::NONE
 };
 

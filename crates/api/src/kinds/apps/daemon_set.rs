@@ -1,4 +1,6 @@
 //! DaemonSet: runs one pod on each selected node.
+pub mod template_generation;
+
 use crate::kinds::apps::workload;
 use crate::kinds::core::pod;
 use crate::kinds::defaults::{object_mut, set};
@@ -18,10 +20,14 @@ pub const STRATEGY: Strategy = Strategy {
     validate_update: |_, old, new, errors| workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors),
     subresources: &[SubresourceStrategy {
         validate_update: |_, old, new, errors| validate_status(&old["status"], &new["status"], errors),
+        reset_fields: |old, new| template_generation::reset(Some(old), new),
         ..SubresourceStrategy::STATUS
     }],
     columns: COLUMNS,
     pod_template: Some("spec.template"),
+    generation: true,
+    reset_fields: |request, object| template_generation::reset(request.old, object),
+    update_unmanaged_fields: template_generation::increment,
     ..Strategy::NONE
 };
 

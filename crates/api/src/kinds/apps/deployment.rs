@@ -16,10 +16,11 @@ pub const STRATEGY: Strategy = Strategy {
     validate_update: |_, old, new, errors| workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors),
     subresources: &[SubresourceStrategy {
         validate_update: |_, old, new, errors| validate_status(&old["status"], &new["status"], errors),
-        ..SubresourceStrategy::STATUS
+        ..SubresourceStrategy::STATUS_WITHOUT_LABELS
     }],
     columns: COLUMNS,
     pod_template: Some("spec.template"),
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -22,6 +22,7 @@ pub const STRATEGY: Strategy = Strategy {
     selectable_fields: &[workload::REPLICAS_FIELD],
     columns: COLUMNS,
     pod_template: Some("spec.template"),
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -21,6 +21,7 @@ pub const STRATEGY: Strategy = Strategy {
     }],
     columns: COLUMNS,
     pod_template: Some("spec.template"),
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -25,6 +25,7 @@ pub const STRATEGY: Strategy = Strategy {
     }],
     conversion: Some(v1::CONVERSION),
     columns: COLUMNS,
+    generation: true,
     ..Strategy::NONE
 };
 

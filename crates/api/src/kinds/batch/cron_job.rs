@@ -22,6 +22,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     columns: COLUMNS,
     pod_template: Some("spec.jobTemplate.spec.template"),
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -7,7 +7,7 @@ use crate::kinds::apps::workload;
 use crate::kinds::core::pod;
 use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
-use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy};
 use crate::revision::Millis;
 use crate::selector::LabelSelector;
 use crate::table::cells;
@@ -34,8 +34,17 @@ pub const STRATEGY: Strategy = Strategy {
     })],
     columns: COLUMNS,
     pod_template: Some("spec.template"),
+    generation: true,
+    delete: DeleteStrategy {
+        orphans_by_default: true,
+        propagation_warning: Some(ORPHAN_WARNING),
+        ..DeleteStrategy::NONE
+    },
     ..Strategy::NONE
 };
+
+const ORPHAN_WARNING: &str = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove \
+                         them or set propagationPolicy=Orphan to suppress this warning";
 
 const COLUMNS: &[Column] = &[
     Column::NAME,

@@ -1,9 +1,12 @@
 //! CertificateSigningRequest: asks a signer for an X.509 certificate.
+use crate::admission::request::AdmissionRequest;
 use crate::format::base64;
+use crate::kinds::defaults::object_mut;
 use crate::kinds::selectable_fields::SelectableField;
-use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::kinds::strategy::{Strategy, SubresourceStrategy, copy_field};
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::user::UserInfo;
 use crate::validation::checks::{child_path, invalid_each, items, one_of, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -18,16 +21,20 @@ pub const STRATEGY: Strategy = Strategy {
     subresources: &[
         SubresourceStrategy {
             validate_update: |_, old, new, errors| validate_update(old, new, "status", errors),
+            copy_fields: copy_status,
             ..SubresourceStrategy::STATUS
         },
         SubresourceStrategy {
             name: "approval",
+            copy_fields: copy_approval,
+            metadata: &["annotations", "labels"],
             validate_update: |_, old, new, errors| validate_update(old, new, "approval", errors),
             ..SubresourceStrategy::NONE
         },
     ],
     selectable_fields: &[SelectableField::at("spec.signerName")],
     columns: COLUMNS,
+    reset_fields,
     ..Strategy::NONE
 };
 
@@ -233,4 +240,88 @@ fn condition_cell(request: &Value) -> String {
         words.push("Issued");
     }
     cells::join(words.into_iter(), "Pending")
+}
+
+/// The spec of a request never changes.
+fn reset_fields(request: &AdmissionRequest<'_>, object: &mut Value) {
+    match request.old {
+        None => set_requester(request.user, object),
+        Some(old) => copy_field(old, object, "spec"),
+    }
+}
+
+fn copy_status(request: &AdmissionRequest<'_>, requested: &Value, new: &mut Value) {
+    copy_field(requested, new, "status");
+    keep_decisions(request.old.unwrap_or(&Value::Null), new);
+    set_condition_times(request, new);
+}
+
+fn copy_approval(request: &AdmissionRequest<'_>, requested: &Value, new: &mut Value) {
+    copy_field(&requested["status"], object_mut(new, "status"), "conditions");
+    set_condition_times(request, new);
+}
+
+/// Overwrites the requester's fields with the authenticated user.
+fn set_requester(user: &UserInfo, value: &mut Value) {
+    let Some(spec) = value.get_mut("spec").and_then(Value::as_object_mut) else { return };
+    for field in ["username", "uid", "groups", "extra"] {
+        spec.remove(field);
+    }
+    spec.insert("username".into(), (*user.name).into());
+    if !user.uid.is_empty() {
+        spec.insert("uid".into(), (*user.uid).into());
+    }
+    let list = |texts: &[Box<str>]| Value::from_iter(texts.iter().map(|text| &**text));
+    if !user.groups.is_empty() {
+        spec.insert("groups".into(), list(&user.groups));
+    }
+    if !user.extra.is_empty() {
+        let extra = user.extra.iter().map(|(key, values)| (key.to_string(), list(values)));
+        spec.insert("extra".into(), Value::Object(extra.collect()));
+    }
+}
+
+/// Restores the Approved and Denied conditions: only `/approval` changes them.
+fn keep_decisions(old: &Value, new: &mut Value) {
+    let of = |value: &Value, kind: &str| -> Vec<Value> {
+        value["status"]["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|condition| condition["type"] == kind)
+            .cloned()
+            .collect()
+    };
+    for kind in ["Approved", "Denied"] {
+        let mut had = of(old, kind).into_iter();
+        let have = conditions_mut(new).into_iter().flatten();
+        for condition in have.filter(|condition| condition["type"] == kind) {
+            if let Some(was) = had.next() {
+                *condition = was;
+            }
+        }
+    }
+}
+
+fn conditions_mut(value: &mut Value) -> Option<&mut Vec<Value>> {
+    value.pointer_mut("/status/conditions").and_then(Value::as_array_mut)
+}
+
+/// Fills in missing timestamps of conditions.
+fn set_condition_times(request: &AdmissionRequest<'_>, new: &mut Value) {
+    let now: Value = request.now.rfc3339().into();
+    let known = &request.old.unwrap_or(&Value::Null)["status"]["conditions"];
+    for condition in conditions_mut(new).into_iter().flatten().filter(|condition| condition.is_object()) {
+        if condition["lastUpdateTime"].is_null() {
+            condition["lastUpdateTime"] = now.clone();
+        }
+        if condition["lastTransitionTime"].is_null() {
+            let same = known.as_array().into_iter().flatten().find(|was| {
+                was["type"] == condition["type"]
+                    && was["status"] == condition["status"]
+                    && !was["lastTransitionTime"].is_null()
+            });
+            condition["lastTransitionTime"] = same.map_or_else(|| now.clone(), |was| was["lastTransitionTime"].clone());
+        }
+    }
 }

@@ -10,6 +10,7 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "leases.coordination.k8s.io",
     validate: |_, object, errors| validate(&object["spec"], errors),
     columns: COLUMNS,
+    create_on_update: true,
     ..Strategy::NONE
 };
 

@@ -13,6 +13,7 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object),
     validate: |_, object, errors| validate(object, errors),
     columns: COLUMNS,
+    create_on_update: true,
     ..Strategy::NONE
 };
 

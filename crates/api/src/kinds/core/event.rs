@@ -34,6 +34,7 @@ pub const STRATEGY: Strategy = Strategy {
     ],
     columns: COLUMNS,
     quota: QuotaEvaluator::Exempt,
+    create_on_update: true,
     ..Strategy::NONE
 };
 

@@ -12,6 +12,7 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "limitranges",
     default: |_, object| default(object),
     validate: |_, object, errors| validate(&object["spec"], errors),
+    create_on_update: true,
     ..Strategy::NONE
 };
 

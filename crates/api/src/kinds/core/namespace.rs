@@ -1,7 +1,11 @@
 //! Namespace: a scope for the names of objects.
+use crate::admission::request::{AdmissionRequest, ObjectReader};
+use crate::kinds::core::service_account::{self, AUTHORITY};
 use crate::kinds::defaults::object_mut;
 use crate::kinds::selectable_fields::SelectableField;
-use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy, copy_field};
+use crate::object::key::Key;
+use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{invalid_each, text, texts};
@@ -22,12 +26,20 @@ pub const STRATEGY: Strategy = Strategy {
         },
         SubresourceStrategy {
             name: "finalize",
+            copy_fields: |_, requested, new| copy_field(&requested["spec"], object_mut(new, "spec"), "finalizers"),
             validate_update: |_, _, new, errors| validate_finalizers(&new["spec"], errors),
             ..SubresourceStrategy::NONE
         },
     ],
     selectable_fields: &[SelectableField::at("status.phase")],
     columns: COLUMNS,
+    prepare,
+    initial_objects,
+    delete: DeleteStrategy {
+        is_blocked: |namespace| namespace["spec"]["finalizers"].as_array().is_some_and(|list| !list.is_empty()),
+        mark_terminating: |namespace, _| mark_terminating(namespace),
+        ..DeleteStrategy::NONE
+    },
     ..Strategy::NONE
 };
 
@@ -70,4 +82,39 @@ fn validate_status(new: &Value, errors: &mut FieldErrors) {
         let detail = "may only be 'Terminating' if `deletionTimestamp` is not empty";
         errors.invalid_text(field, phase, detail);
     }
+}
+
+/// A new namespace gets the finalizer `kubernetes`. After that, only `/finalize` changes the spec.
+fn prepare(request: &AdmissionRequest<'_>, namespace: &mut Value) -> Result<(), Status> {
+    if let Some(old) = request.old {
+        copy_field(old, namespace, "spec");
+        return Ok(());
+    }
+    let mut finalizers = namespace["spec"]["finalizers"].as_array().cloned().unwrap_or_default();
+    if !finalizers.iter().any(|finalizer| finalizer == "kubernetes") {
+        finalizers.push("kubernetes".into());
+    }
+    object_mut(namespace, "spec")["finalizers"] = finalizers.into();
+    Ok(())
+}
+
+/// The default ServiceAccount and, if the cluster's CA is published, the root CA ConfigMap. The namespace's first pod needs both.
+fn initial_objects(cluster: &dyn ObjectReader, namespace: &str) -> Vec<(Key, Value)> {
+    let authority = cluster.get("configmaps", AUTHORITY.0, AUTHORITY.1).map(|map| map.value());
+    let pem = authority.as_ref().and_then(|map| map["data"]["ca.crt"].as_str()).filter(|pem| !pem.is_empty());
+    let account = ("serviceaccounts", service_account::default_account(namespace));
+    let root_ca = pem.map(|pem| ("configmaps", service_account::root_ca(namespace, pem)));
+    std::iter::once(account)
+        .chain(root_ca)
+        .map(|(resource, object)| (Key::new(resource, namespace, text(&object["metadata"], "name")), object))
+        .filter(|(key, _)| cluster.get(&key.resource, namespace, &key.name).is_none())
+        .collect()
+}
+
+/// As in Kubernetes, a terminating namespace has no `deletionGracePeriodSeconds`.
+fn mark_terminating(namespace: &mut Value) {
+    if let Some(metadata) = namespace["metadata"].as_object_mut() {
+        metadata.remove("deletionGracePeriodSeconds");
+    }
+    namespace["status"]["phase"] = "Terminating".into();
 }

@@ -26,6 +26,7 @@ pub const STRATEGY: Strategy = Strategy {
     })],
     amounts: |node| in_thousandths(&node["status"]["allocatable"]),
     columns: COLUMNS,
+    status_on_create: true,
     ..Strategy::NONE
 };
 

@@ -8,6 +8,7 @@ mod os;
 mod probes;
 pub mod qos;
 pub(crate) mod quota;
+mod resize;
 pub mod resources;
 mod security_context;
 mod status;
@@ -15,8 +16,11 @@ mod update;
 pub(crate) mod validation;
 pub(crate) mod volumes;
 
+use crate::admission::request::AdmissionRequest;
+use crate::kinds::defaults::object_mut;
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
-use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
+use crate::kinds::strategy::{DeleteStrategy, QuotaEvaluator, Strategy, SubresourceStrategy, copy_field};
+use crate::status::Status;
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
@@ -29,10 +33,14 @@ pub const STRATEGY: Strategy = Strategy {
     subresources: &[
         SubresourceStrategy {
             validate_update: |_, old, new, errors| status::validate_update(old, new, errors),
+            reset_fields: status::keep_qos_class,
             ..SubresourceStrategy::STATUS
         },
         SubresourceStrategy {
             name: "ephemeralcontainers",
+            copy_fields: |_, requested, new| {
+                copy_field(&requested["spec"], object_mut(new, "spec"), "ephemeralContainers")
+            },
             validate_update: |_, old, new, errors| {
                 validate(&new["spec"], errors);
                 update::validate_ephemeral_containers(old, new, errors);
@@ -41,6 +49,7 @@ pub const STRATEGY: Strategy = Strategy {
         },
         SubresourceStrategy {
             name: "resize",
+            copy_fields: |_, requested, new| resize::copy_resources(&requested["spec"], object_mut(new, "spec")),
             validate_update: |_, old, new, errors| {
                 validate(&new["spec"], errors);
                 update::validate_resize(old, new, errors);
@@ -61,9 +70,44 @@ pub const STRATEGY: Strategy = Strategy {
     amounts: resources::scheduling_requests,
     columns: columns::COLUMNS,
     quota: QuotaEvaluator::Usage { tracks: |name| name == "pods", usage: quota::usage },
+    generation: true,
+    reset_fields,
+    prepare,
+    delete: DeleteStrategy { grace_seconds, ..DeleteStrategy::NONE },
     ..Strategy::NONE
 };
 
+const GRACE_SECONDS_DEFAULT: u64 = 30;
+/// A century. The limit keeps the deletion timestamp in range.
+const GRACE_SECONDS_MAX: u64 = 3_155_760_000;
+
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     validation::validate_spec(spec, "spec", errors);
+}
+
+/// A negative grace period of a new pod becomes one second.
+fn reset_fields(request: &AdmissionRequest<'_>, pod: &mut Value) {
+    if request.old.is_none() && pod["spec"]["terminationGracePeriodSeconds"].as_i64().is_some_and(|grace| grace < 0) {
+        pod["spec"]["terminationGracePeriodSeconds"] = 1.into();
+    }
+}
+
+fn prepare(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
+    if request.old.is_none() {
+        pod["status"] = qos::initial_status(&pod["spec"]);
+    }
+    Ok(())
+}
+
+/// Only a pod that is bound to a node and has not finished gets a grace period.
+fn grace_seconds(pod: &Value, requested: Option<u64>) -> u64 {
+    let unbound = pod["spec"]["nodeName"].as_str().unwrap_or_default().is_empty();
+    if unbound || matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
+        return 0;
+    }
+    // A StatefulSet reuses the name, so its pod stays until the node has stopped it, unless the client requests 0 seconds.
+    let mut owners = pod["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+    let minimum = u64::from(owners.any(|owner| owner["kind"] == "StatefulSet" && owner["controller"] == true));
+    let own = pod["spec"]["terminationGracePeriodSeconds"].as_u64().map(|seconds| seconds.max(minimum));
+    requested.or(own).unwrap_or(GRACE_SECONDS_DEFAULT).min(GRACE_SECONDS_MAX)
 }

@@ -2,7 +2,7 @@
 use crate::kinds::apps::workload;
 use crate::kinds::core::pod;
 use crate::kinds::defaults::{object_mut, set};
-use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
+use crate::kinds::strategy::{DeleteStrategy, QuotaEvaluator, Strategy, SubresourceStrategy};
 use crate::selector::LabelSelector;
 use crate::table::cells;
 use crate::table::column::Column;
@@ -23,6 +23,8 @@ pub const STRATEGY: Strategy = Strategy {
     columns: COLUMNS,
     quota: QuotaEvaluator::CountWithAlias,
     pod_template: Some("spec.template"),
+    generation: true,
+    delete: DeleteStrategy { orphans_by_default: true, ..DeleteStrategy::NONE },
     ..Strategy::NONE
 };
 

@@ -1,10 +1,14 @@
 //! Secret: confidential data such as passwords, tokens and keys.
+mod join_token;
+
+use crate::admission::request::AdmissionRequest;
 use crate::format::base64;
 use crate::format::base64::encode;
 use crate::kinds::core::config_map;
 use crate::kinds::defaults::{object_mut, set};
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{QuotaEvaluator, Strategy};
+use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{immutable, invalid_each, members, text};
@@ -20,8 +24,12 @@ pub const STRATEGY: Strategy = Strategy {
     selectable_fields: &[SelectableField::at("type")],
     columns: COLUMNS,
     quota: QuotaEvaluator::CountWithAlias,
+    prepare: |request, secret| check_writable(request, secret),
     ..Strategy::NONE
 };
+
+/// The annotation of a Secret that was read from the history without its values.
+pub const WITHHELD: &str = "history.rutter.dev/values-withheld";
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
@@ -84,4 +92,16 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     immutable(&old["type"], &new["type"], "type", errors);
     config_map::validate_immutable_data(old, new, &["data"], errors);
+}
+
+/// Rejects a Secret whose values were withheld, because it would erase the stored values, and any change of a join token.
+fn check_writable(request: &AdmissionRequest<'_>, secret: &Value) -> Result<(), Status> {
+    let mut errors = FieldErrors::default();
+    if secret["metadata"]["annotations"].get(WITHHELD).is_some() {
+        let reason = "this Secret was read from the past, without its values; fill them in and remove the annotation";
+        errors.forbidden(format!("metadata.annotations[{WITHHELD}]"), reason);
+    } else if join_token::changes(request.old.unwrap_or(&Value::Null), secret) {
+        errors.forbidden("data", "only the cluster writes its join tokens; `rutter token` makes one");
+    }
+    errors.refuse(request.kind, request.name)
 }

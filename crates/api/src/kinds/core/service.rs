@@ -1,6 +1,8 @@
 //! Service: a stable address for a set of pods.
+pub mod allocation;
 pub(crate) mod validation;
 
+use crate::admission::request::AdmissionRequest;
 use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
@@ -29,6 +31,10 @@ pub const STRATEGY: Strategy = Strategy {
         tracks: |name| matches!(name, "services" | "services.loadbalancers" | "services.nodeports"),
         usage: |service, usage| quota_usage(&service["spec"], usage),
     },
+    create_on_update: true,
+    reset_fields,
+    allocate: Some(allocation::allocate),
+    allocated_keys: |service| allocation::allocated(service).into_keys().collect(),
     ..Strategy::NONE
 };
 
@@ -136,4 +142,47 @@ fn format_port(port: &Value) -> String {
 
 fn ports_cell(service: &Value) -> String {
     cells::join(items(&service["spec"], "ports").iter().map(format_port), "<none>")
+}
+
+fn reset_fields(request: &AdmissionRequest<'_>, service: &mut Value) {
+    if let (Some(old), Some(spec)) = (request.old, service.get_mut("spec")) {
+        drop_type_dependent_fields(&old["spec"], spec);
+    }
+}
+
+/// When the type changes, drops the unchanged fields that only the old type uses (Kubernetes'
+/// `dropTypeDependentFields`).
+fn drop_type_dependent_fields(old: &Value, new: &mut Value) {
+    let has_cluster_ip = |spec: &Value| spec["type"] != "ExternalName";
+    let is_empty = |value: &Value| value.as_str().is_none_or(str::is_empty);
+    if has_cluster_ip(old)
+        && !has_cluster_ip(new)
+        && old["clusterIPs"] == new["clusterIPs"]
+        && (old["clusterIP"] == new["clusterIP"] || is_empty(&new["clusterIP"]))
+        && let Some(spec) = new.as_object_mut()
+    {
+        spec.remove("clusterIP");
+        spec.remove("clusterIPs");
+    }
+    let is_external = |spec: &Value| {
+        matches!(spec["type"].as_str(), Some("NodePort" | "LoadBalancer"))
+            || spec["externalIPs"].as_array().is_some_and(|ips| !ips.is_empty())
+    };
+    let is_load_balancer = |spec: &Value| spec["type"] == "LoadBalancer";
+    let has_health_check = |spec: &Value| is_load_balancer(spec) && spec["externalTrafficPolicy"] == "Local";
+    let rules: [(&str, &dyn Fn(&Value) -> bool); 6] = [
+        ("ipFamilies", &has_cluster_ip),
+        ("ipFamilyPolicy", &has_cluster_ip),
+        ("healthCheckNodePort", &has_health_check),
+        ("externalTrafficPolicy", &is_external),
+        ("allocateLoadBalancerNodePorts", &is_load_balancer),
+        ("loadBalancerClass", &is_load_balancer),
+    ];
+    for (field, needs) in rules {
+        if needs(old) && !needs(new) && old[field] == new[field] {
+            if let Some(spec) = new.as_object_mut() {
+                spec.remove(field);
+            }
+        }
+    }
 }

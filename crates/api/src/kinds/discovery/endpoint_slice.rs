@@ -19,6 +19,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validate(object, errors),
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
     columns: COLUMNS,
+    generation: true,
     ..Strategy::NONE
 };
 

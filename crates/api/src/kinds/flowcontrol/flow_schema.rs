@@ -15,9 +15,10 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validate(object, errors),
     subresources: &[SubresourceStrategy {
         validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
-        ..SubresourceStrategy::STATUS
+        ..SubresourceStrategy::STATUS_WITHOUT_LABELS
     }],
     columns: COLUMNS,
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -12,8 +12,9 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validate(object, errors),
     subresources: &[SubresourceStrategy {
         validate_update: |_, _, new, errors| flow_schema::validate_status(&new["status"], errors),
-        ..SubresourceStrategy::STATUS
+        ..SubresourceStrategy::STATUS_WITHOUT_LABELS
     }],
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -15,6 +15,7 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object_mut(object, "spec")),
     validate: |_, object, errors| validate(&object["spec"], errors),
     columns: COLUMNS,
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -1,5 +1,5 @@
 //! ServiceCIDR: a range of cluster IPs for Services.
-use crate::kinds::strategy::Strategy;
+use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{IMMUTABLE, invalid_each, invalid_without_value, texts};
@@ -12,6 +12,8 @@ pub const STRATEGY: Strategy = Strategy {
     validate_create: |_, object, errors| validate_create(&object["spec"], errors),
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     columns: COLUMNS,
+    generation: true,
+    subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     ..Strategy::NONE
 };
 

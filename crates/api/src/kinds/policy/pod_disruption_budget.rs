@@ -19,6 +19,7 @@ pub const STRATEGY: Strategy = Strategy {
         ..SubresourceStrategy::STATUS
     }],
     columns: COLUMNS,
+    generation: true,
     ..Strategy::NONE
 };
 

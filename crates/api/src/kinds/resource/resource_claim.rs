@@ -18,8 +18,9 @@ pub const STRATEGY: Strategy = Strategy {
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     subresources: &[SubresourceStrategy {
         validate_update: |_, old, new, errors| validate_status(old, new, errors),
-        ..SubresourceStrategy::STATUS
+        ..SubresourceStrategy::STATUS_WITHOUT_LABELS
     }],
+    generation: true,
     ..Strategy::NONE
 };
 

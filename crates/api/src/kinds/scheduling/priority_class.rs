@@ -1,6 +1,6 @@
 //! PriorityClass: gives a name to a pod priority.
 use crate::kinds::defaults::set;
-use crate::kinds::strategy::Strategy;
+use crate::kinds::strategy::{DeleteStrategy, Strategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{immutable, number, one_of, text};
@@ -14,6 +14,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate_create: |_, object, errors| validate_create(object, errors),
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
     columns: COLUMNS,
+    delete: DeleteStrategy { protection, ..DeleteStrategy::NONE },
     ..Strategy::NONE
 };
 
@@ -73,4 +74,11 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
         errors.forbidden("value", "may not be changed in an update.");
     }
     immutable(&old["preemptionPolicy"], &new["preemptionPolicy"], "preemptionPolicy", errors);
+}
+
+fn protection(name: &str) -> Option<&'static str> {
+    SYSTEM_CLASSES
+        .iter()
+        .any(|(system, _)| *system == name)
+        .then_some("this is a system priority class and cannot be deleted")
 }

@@ -19,7 +19,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     subresources: &[SubresourceStrategy {
         validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
-        ..SubresourceStrategy::STATUS
+        ..SubresourceStrategy::STATUS_WITHOUT_LABELS
     }],
     columns: COLUMNS,
     ..Strategy::NONE

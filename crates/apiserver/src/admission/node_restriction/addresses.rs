@@ -1,18 +1,18 @@
-//! Which addresses a node may report of itself and of its pods: others send there what is meant for them. A loopback address would lead
-//! each node to itself. It does not ask whose an address is.
+//! Checks the addresses that a node reports for itself and its pods. Other nodes send traffic to them, so a loopback
+//! address would lead each node to itself. Ownership of an address is not checked.
 use serde_json::Value;
 use std::net::IpAddr;
 
-/// Why a node may not report this status, its own or a pod's. `local`: the node is on the API server's own machine, where a cluster without a
-/// network uses loopback.
+/// The reason why a node may not report this Node or pod status. `local`: the node runs on the API server's machine,
+/// where a cluster without a network uses loopback.
 #[must_use]
-pub fn objection(status: &Value, local: bool) -> Option<String> {
-    let bad = told(status).into_iter().find(|address| !sound(address, local))?;
+pub fn check_status(status: &Value, local: bool) -> Option<String> {
+    let bad = reported(status).into_iter().find(|address| !is_routable(address, local))?;
     Some(format!("{bad:?} is no address at which others reach a node or a pod"))
 }
 
-/// The addresses that a status tells.
-fn told(status: &Value) -> Vec<&str> {
+/// All IP addresses in a Node or pod status.
+fn reported(status: &Value) -> Vec<&str> {
     let items = |list: &str| status[list].as_array().into_iter().flatten();
     let ips = items("podIPs").chain(items("hostIPs")).map(|item| &item["ip"]);
     let own =
@@ -22,7 +22,7 @@ fn told(status: &Value) -> Vec<&str> {
     all.filter_map(Value::as_str).filter(|address| !address.is_empty()).collect()
 }
 
-fn sound(address: &str, local: bool) -> bool {
+fn is_routable(address: &str, local: bool) -> bool {
     let Ok(address) = address.parse::<IpAddr>() else { return false };
     let (address, link_local) = match address.to_canonical() {
         IpAddr::V4(four) => (IpAddr::V4(four), four.is_link_local() || four.is_broadcast()),
@@ -51,7 +51,7 @@ mod tests {
             (json!({"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}]}), false, false),
             (json!({"addresses": [{"type": "Hostname", "address": "n1"}]}), false, true),
         ] {
-            assert_eq!(objection(&status, local).is_none(), good, "{status} {local}");
+            assert_eq!(check_status(&status, local).is_none(), good, "{status} {local}");
         }
     }
 }

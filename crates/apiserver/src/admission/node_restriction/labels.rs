@@ -1,9 +1,9 @@
-//! Which labels a node may not give itself: those by which pods are kept to trusted nodes. It knows names, not values.
+//! The labels that a node may not set on itself, because they can restrict pods to trusted nodes.
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Labels of Kubernetes that a node sets by itself.
-const OWN: [&str; 11] = [
+/// Kubernetes labels that a kubelet may set.
+const KUBELET_LABELS: [&str; 11] = [
     "beta.kubernetes.io/arch",
     "beta.kubernetes.io/instance-type",
     "beta.kubernetes.io/os",
@@ -16,11 +16,11 @@ const OWN: [&str; 11] = [
     "topology.kubernetes.io/region",
     "topology.kubernetes.io/zone",
 ];
-/// Prefixes under which a node may set what it likes.
-const OWN_PREFIXES: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
+/// Prefixes under which a kubelet may set any label.
+const KUBELET_PREFIXES: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
 const RESTRICTED: &str = "node-restriction.kubernetes.io";
 
-/// The labels that differ and are not a node's to change, in the words of a refusal; empty if there are none.
+/// The changed labels that a node may not change, separated by commas; empty if there are none.
 pub(super) fn forbidden(new: &Value, old: &Value) -> String {
     let keys = |value: &Value| -> Vec<String> {
         value.as_object().into_iter().flatten().map(|(key, _)| key.clone()).collect()
@@ -37,7 +37,7 @@ fn may_set(label: &str) -> bool {
         return false;
     }
     let kubernetes = under("kubernetes.io") || under("k8s.io");
-    !kubernetes || OWN.contains(&label) || OWN_PREFIXES.iter().any(|own| under(own))
+    !kubernetes || KUBELET_LABELS.contains(&label) || KUBELET_PREFIXES.iter().any(|own| under(own))
 }
 
 #[cfg(test)]

@@ -1,23 +1,24 @@
-//! Which pods a node may make and what it may say of its own: mirrors of what it runs anyway, that refer to nothing of the cluster.
+//! NodeRestriction for pods: a node may create only mirror pods that refer to no other object, and update the status
+//! only of its own pods.
 use crate::authorization::node::references::{MIRROR, config_maps, secrets};
+use api::admission::request::ObjectReader;
 use api::status::Status;
 use serde_json::Value;
-use store::view::View;
 
-/// Why the node may not make the pod.
+/// The reason why the node may not create the pod.
 ///
 /// # Errors
-/// 404 if the node itself is not known.
-pub(super) fn create(view: &View, node: &str, pod: &Value) -> Result<Option<String>, Status> {
+/// 404 if the Node does not exist.
+pub(super) fn check_create(cluster: &dyn ObjectReader, node: &str, pod: &Value) -> Result<Option<String>, Status> {
     if pod["metadata"]["annotations"].get(MIRROR).is_none() {
-        let why = format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
-        return Ok(Some(why));
+        let reason = format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
+        return Ok(Some(reason));
     }
     if pod["spec"]["nodeName"] != node {
         return Ok(Some(format!("node {node:?} can only create pods with spec.nodeName set to itself")));
     }
-    if let Some(why) = owner(view, node, pod)? {
-        return Ok(Some(why));
+    if let Some(reason) = check_owner(cluster, node, pod)? {
+        return Ok(Some(reason));
     }
     let volumes = || pod["spec"]["volumes"].as_array().into_iter().flatten();
     let sources = || volumes().flat_map(|volume| volume["projected"]["sources"].as_array().into_iter().flatten());
@@ -33,7 +34,7 @@ pub(super) fn create(view: &View, node: &str, pod: &Value) -> Result<Option<Stri
     Ok(what.map(|(what, _)| format!("node {node:?} can not create pods that reference {what}")))
 }
 
-fn owner(view: &View, node: &str, pod: &Value) -> Result<Option<String>, Status> {
+fn check_owner(cluster: &dyn ObjectReader, node: &str, pod: &Value) -> Result<Option<String>, Status> {
     let owners = pod["metadata"]["ownerReferences"].as_array().map(Vec::as_slice).unwrap_or_default();
     let unowned = format!("node {node:?} can only create pods with an owner reference set to itself");
     let owner = match owners {
@@ -52,13 +53,13 @@ fn owner(view: &View, node: &str, pod: &Value) -> Result<Option<String>, Status>
     if owner["blockOwnerDeletion"] == true {
         return Ok(Some(format!("node {node:?} must not set blockOwnerDeletion on an owner reference")));
     }
-    let known = view.get("nodes", "", node).ok_or_else(|| Status::not_found("", "nodes", node))?;
+    let known = cluster.get("nodes", "", node).ok_or_else(|| Status::not_found("", "nodes", node))?;
     let (uid, known) = (owner["uid"].as_str().unwrap_or_default(), known.uid.to_string());
     Ok((uid != known).then(|| format!("node {node} UID mismatch: expected {uid} got {known}")))
 }
 
-/// Why the node may not tell this of the pod.
-pub(super) fn status(node: &str, old: &Value, new: &Value) -> Option<String> {
+/// The reason why the node may not make this status update.
+pub(super) fn check_status(node: &str, old: &Value, new: &Value) -> Option<String> {
     if old["spec"]["nodeName"] != node {
         return Some(format!("node {node:?} can only update pod status for pods with spec.nodeName set to itself"));
     }

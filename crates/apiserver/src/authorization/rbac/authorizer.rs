@@ -1,10 +1,10 @@
 //! The RBAC authorizer. It keeps an index of roles and bindings, and updates it incrementally to the caller's view
 //! before each decision.
-use crate::identity::User;
 use api::authorization::AuthorizationAttributes;
 use api::object::Object;
 use api::rbac::rule::Rule;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES};
+use api::user::UserInfo;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -53,13 +53,18 @@ impl RbacAuthorizer {
     ///
     /// # Errors
     /// The reason for the denial; usually empty.
-    pub fn decide(&self, view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> Result<Arc<str>, String> {
+    pub fn decide(
+        &self,
+        view: &View,
+        user: &UserInfo,
+        attempt: &AuthorizationAttributes<'_>,
+    ) -> Result<Arc<str>, String> {
         self.with(view, |policy| policy.decide(user, attempt))
     }
 
     /// Whether the request would be allowed in at least one namespace.
     #[must_use]
-    pub fn anywhere(&self, view: &View, user: &User, attempt: &AuthorizationAttributes<'_>) -> bool {
+    pub fn anywhere(&self, view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> bool {
         self.with(view, |policy| {
             let mut namespaces = policy.grants.keys();
             namespaces.any(|namespace| policy.decide(user, &AuthorizationAttributes { namespace, ..*attempt }).is_ok())
@@ -68,7 +73,7 @@ impl RbacAuthorizer {
 
     /// All rules of `user` in `namespace`; only the cluster-wide rules if it is empty.
     #[must_use]
-    pub fn held(&self, view: &View, user: &User, namespace: &str) -> EffectiveRules {
+    pub fn held(&self, view: &View, user: &UserInfo, namespace: &str) -> EffectiveRules {
         self.with(view, |policy| {
             let mut held = EffectiveRules::default();
             for (scope, grant) in policy.grants(user, namespace) {
@@ -160,7 +165,7 @@ impl Policy {
     }
 
     /// The user's cluster-wide grants, then those in `namespace`, each with its scope.
-    fn grants<'a>(&'a self, user: &'a User, namespace: &'a str) -> impl Iterator<Item = (&'a str, &'a Grant)> {
+    fn grants<'a>(&'a self, user: &'a UserInfo, namespace: &'a str) -> impl Iterator<Item = (&'a str, &'a Grant)> {
         let scopes = [Some(""), Some(namespace).filter(|namespace| !namespace.is_empty())];
         scopes.into_iter().flatten().flat_map(move |scope| {
             let subjects = self.grants.get(scope);
@@ -176,7 +181,7 @@ impl Policy {
         self.roles.get(if grant.cluster_role { "" } else { scope })?.get(&grant.role)
     }
 
-    fn decide(&self, user: &User, attempt: &AuthorizationAttributes<'_>) -> Result<Arc<str>, String> {
+    fn decide(&self, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> Result<Arc<str>, String> {
         let mut missing = Vec::new();
         for (scope, grant) in self.grants(user, attempt.namespace) {
             match self.rules(scope, grant) {

@@ -1,13 +1,13 @@
 //! Privilege escalation prevention: a user who writes a role or binding must have all permissions that it grants, or
 //! the verb `escalate` or `bind`.
 use crate::authorization;
-use crate::identity::MASTERS;
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
 use api::authorization::AuthorizationAttributes;
 use api::rbac::rule::{Rule, compact, missing};
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES};
 use api::status::Status;
+use api::user::MASTERS;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use store::view::View;

@@ -1,11 +1,11 @@
 //! Access reviews (authorization.k8s.io/v1), evaluated by the same authorizers as real requests.
 use crate::authorization;
 use crate::authorization::history;
-use crate::identity::User;
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
+use api::user::UserInfo;
 use api::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -68,10 +68,10 @@ fn texts(value: &Value) -> impl Iterator<Item = Box<str>> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into)
 }
 
-fn subject(spec: &Value) -> User {
+fn subject(spec: &Value) -> UserInfo {
     let extra = spec["extra"].as_object().into_iter().flatten();
     let extra: BTreeMap<_, _> = extra.map(|(key, values)| (key.as_str().into(), texts(values).collect())).collect();
-    User {
+    UserInfo {
         name: text(spec, "user").into(),
         uid: text(spec, "uid").into(),
         groups: texts(&spec["groups"]).collect(),
@@ -126,7 +126,11 @@ fn validate(call: &ResourceRequest, review: &Value, own: bool, local: bool) -> R
     if local && path.is_object() {
         problems.invalid("spec.nonResourceAttributes", path, "disallowed on this kind of request");
     }
-    if problems.causes.is_empty() { Ok(()) } else { Err(metadata::invalid(&call.kind, "", problems.causes)) }
+    if problems.causes.is_empty() {
+        Ok(())
+    } else {
+        Err(api::validation::invalid::invalid(&call.kind, "", problems.causes))
+    }
 }
 
 /// A selector must have exactly one of `rawSelector` and `requirements`.

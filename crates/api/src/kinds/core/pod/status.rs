@@ -82,3 +82,14 @@ fn validate_container_state_transitions(
         }
     }
 }
+
+/// Keeps the QoS class if a status update omits it.
+pub(super) fn keep_qos_class(old: &Value, new: &mut Value) {
+    let class = text(&old["status"], "qosClass");
+    if let Some(status) = new.get_mut("status").filter(|status| status.is_object())
+        && text(status, "qosClass").is_empty()
+        && !class.is_empty()
+    {
+        status["qosClass"] = class.into();
+    }
+}

@@ -1,7 +1,8 @@
-//! PersistentVolumeClaimResize: a claim grows only when it is bound and its class says that it may.
-use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, annotation, text};
-use api::quantity::Quantity;
-use api::status::Status;
+//! The admission plug-in PersistentVolumeClaimResize: a claim may grow only if it is bound and its StorageClass allows
+//! expansion.
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, annotation, text};
+use crate::quantity::Quantity;
+use crate::status::Status;
 use serde_json::Value;
 
 pub const PLUGIN: Plugin = Plugin { name: "PersistentVolumeClaimResize", admit: None, validate: Some(validate) };

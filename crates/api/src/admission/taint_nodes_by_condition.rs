@@ -1,6 +1,7 @@
-//! TaintNodesByCondition: a new node takes no pods until it is known to be ready. The controller of nodes' lives takes the taint off.
-use api::admission::request::{AdmissionRequest, Operation, Plugin, items, text};
-use api::status::Status;
+//! The admission plug-in TaintNodesByCondition: a new Node gets the not-ready taint. The node lifecycle controller
+//! removes it.
+use super::request::{AdmissionRequest, Operation, Plugin, items, text};
+use crate::status::Status;
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin = Plugin { name: "TaintNodesByCondition", admit: Some(admit), validate: None };

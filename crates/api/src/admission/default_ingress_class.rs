@@ -1,6 +1,7 @@
-//! DefaultIngressClass: an Ingress that names no class gets the cluster's default. Of several defaults the newest wins.
-use api::admission::request::{AdmissionRequest, Operation, Plugin, annotation};
-use api::status::Status;
+//! The admission plug-in DefaultIngressClass: an Ingress without a class gets the default class. If there are several,
+//! the newest wins.
+use super::request::{AdmissionRequest, Operation, Plugin, annotation};
+use crate::status::Status;
 use serde_json::Value;
 use std::cmp::Reverse;
 
@@ -8,7 +9,7 @@ pub const PLUGIN: Plugin = Plugin { name: "DefaultIngressClass", admit: Some(adm
 
 const CLASSES: &str = "ingressclasses.networking.k8s.io";
 const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
-/// How an Ingress named its class before it had a field for it.
+/// The annotation that named the class before `spec.ingressClassName` existed.
 const CLASS_BETA: &str = "kubernetes.io/ingress.class";
 
 fn admit(request: &AdmissionRequest<'_>, ingress: &mut Value) -> Result<(), Status> {

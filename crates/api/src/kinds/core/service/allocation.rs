@@ -1,0 +1,316 @@
+//! Allocates the cluster IPs and node ports of Services. Each is recorded by an object of its own, which the Service's
+//! command creates on the condition that it does not exist. So concurrent requests cannot get the same address.
+use crate::admission::request::{AdmissionRequest, ObjectReader};
+use crate::injected_bugs::{Bug, injected};
+use crate::kinds::defaults::object_mut;
+use crate::kinds::strategy::Allocation;
+use crate::object::key::Key;
+use crate::status::{Cause, Status};
+use crate::validation::invalid::invalid;
+use core::net::Ipv4Addr;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+/// The resource that records allocated addresses, as in Kubernetes (KEP-1880).
+const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
+/// The resource that records allocated node ports. Kubernetes has no such kind, so clients cannot see it.
+const PORTS: &str = "nodeports.rutter.dev";
+/// The cluster's service network: 10.96.0.0/16.
+pub const NETWORK: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 0);
+const NETWORK_SIZE: u32 = 1 << 16;
+/// The address of the Service `kubernetes`.
+const KUBERNETES: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
+/// The address of the Service `kube-system/kube-dns`, which a controller creates.
+const CLUSTER_DNS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
+/// The number of addresses at the start of the network that are allocated only on request, as in Kubernetes.
+const STATIC_BAND: u32 = 256;
+const NODE_PORTS: std::ops::Range<u16> = 30_000..32_768;
+/// The field that errors about an address name.
+const ADDRESS_FIELD: &str = "spec.clusterIPs";
+
+/// Fills in the cluster IP and the node ports, and returns those that the stored Service does not have.
+/// Fails with 422 for a requested value outside its range, and with 500 if a range is exhausted.
+pub(super) fn allocate(
+    request: &AdmissionRequest<'_>,
+    service: &mut Value,
+    random: fn() -> u64,
+) -> Result<Vec<Allocation>, Status> {
+    let spec = object_mut(service, "spec");
+    if let Some(old) = request.old {
+        keep_allocated(&old["spec"], spec);
+    }
+    let before = request.old.map(allocated).unwrap_or_default();
+    check_ip_families(request, service)?;
+    check_node_port_range(request, &before, service)?;
+    let mut drawn = Vec::new();
+    allocate_cluster_ip(request, &mut service["spec"], random, &mut drawn)?;
+    allocate_node_ports(request.cluster, &mut service["spec"], random, &mut drawn)?;
+    let added =
+        allocated(service).into_iter().filter(|(key, _)| !before.contains_key(key) && !injected(Bug::ClaimsNothing));
+    let allocation = |(key, field): (Key, String)| Allocation {
+        object: record(&key, request.namespace, request.name),
+        random: drawn.contains(&key),
+        conflict: already_allocated(&key, field),
+        key,
+    };
+    Ok(added.map(allocation).collect())
+}
+
+/// The keys that record the Service's address and node ports, each with its field.
+pub(super) fn allocated(service: &Value) -> BTreeMap<Key, String> {
+    let spec = &service["spec"];
+    let mut keys = BTreeMap::new();
+    if let Some(address) = spec["clusterIP"].as_str().filter(|address| address.parse::<Ipv4Addr>().is_ok()) {
+        keys.insert(Key::new(ADDRESSES, "", address), ADDRESS_FIELD.to_owned());
+    }
+    for (number, port) in spec["ports"].as_array().into_iter().flatten().enumerate() {
+        if let Some(node_port) = port["nodePort"].as_u64().filter(|node_port| *node_port > 0) {
+            keys.insert(port_key(node_port, protocol(port)), format!("spec.ports[{number}].nodePort"));
+        }
+    }
+    if let Some(node_port) = spec["healthCheckNodePort"].as_u64().filter(|node_port| *node_port > 0) {
+        keys.insert(port_key(node_port, "TCP"), "spec.healthCheckNodePort".to_owned());
+    }
+    keys
+}
+
+/// The IPAddress or NodePort object that records an allocation.
+#[must_use]
+pub fn record(key: &Key, namespace: &str, name: &str) -> Value {
+    let parent = json!({"group": "", "resource": "services", "namespace": namespace, "name": name});
+    if &*key.resource == ADDRESSES {
+        let labels = json!({"ipaddress.kubernetes.io/ip-family": "IPv4", "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"});
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": {"name": &*key.name, "labels": labels},
+            "spec": {"parentRef": parent}})
+    } else {
+        json!({"apiVersion": "rutter.dev/v1", "kind": "NodePort", "metadata": {"name": &*key.name}, "spec": {"parentRef": parent}})
+    }
+}
+
+/// Keeps allocated values that an update omits (Kubernetes' `patchAllocatedValues`).
+fn keep_allocated(old: &Value, new: &mut Value) {
+    if service_type(new) != "ExternalName"
+        && service_type(old) != "ExternalName"
+        && new["clusterIP"].as_str().unwrap_or_default().is_empty()
+    {
+        for field in ["clusterIP", "clusterIPs"] {
+            if let Some(kept) = old.get(field) {
+                new[field] = kept.clone();
+            }
+        }
+    }
+    if !needs_node_ports(new) {
+        if !needs_node_ports(old) {
+            return;
+        }
+        // The new type has no node ports, so they are released.
+        for port in list_mut(new, "ports") {
+            if let Some(port) = port.as_object_mut() {
+                port.remove("nodePort");
+            }
+        }
+        return;
+    }
+    let known: Vec<Value> = old["ports"].as_array().cloned().unwrap_or_default();
+    for port in list_mut(new, "ports") {
+        let open = port["nodePort"].as_u64().unwrap_or(0) == 0;
+        let same = |old_port: &&Value| old_port["port"] == port["port"] && protocol(old_port) == protocol(port);
+        if let (true, Some(old_port)) = (open, known.iter().find(same))
+            && old_port["nodePort"].as_u64().is_some()
+        {
+            port["nodePort"] = old_port["nodePort"].clone();
+        }
+    }
+}
+
+/// The cluster has only IPv4, so a Service may not start to require IPv6 or dual stack. A headless Service without a
+/// selector may name any family, because its endpoints are written by clients.
+fn check_ip_families(request: &AdmissionRequest<'_>, service: &Value) -> Result<(), Status> {
+    let spec = &service["spec"];
+    let same = |old: &Value| ["ipFamilyPolicy", "ipFamilies"].iter().all(|field| old["spec"][*field] == spec[*field]);
+    let headless = spec["clusterIP"] == "None" || spec["clusterIPs"][0] == "None";
+    let selectorless = headless && spec["selector"].as_object().is_none_or(Map::is_empty);
+    if spec["type"] == "ExternalName" || selectorless || request.old.is_some_and(same) {
+        return Ok(());
+    }
+    let mut causes = Vec::new();
+    let mut cause = |field: &str, value: &Value, reason: &str| {
+        let message = format!("Invalid value: {value}: {reason}");
+        causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
+    };
+    if spec["ipFamilyPolicy"] == "RequireDualStack" {
+        let reason = "this cluster is not configured for dual-stack services";
+        cause("spec.ipFamilyPolicy", &spec["ipFamilyPolicy"], reason);
+    }
+    for (index, family) in spec["ipFamilies"].as_array().into_iter().flatten().enumerate() {
+        if family == "IPv6" {
+            cause(&format!("spec.ipFamilies[{index}]"), family, "not configured on this cluster");
+        }
+    }
+    if causes.is_empty() { Ok(()) } else { Err(invalid(request.kind, request.name, causes)) }
+}
+
+/// Checks that requested node ports are in the node port range. Ports that the Service already has are not checked.
+fn check_node_port_range(
+    request: &AdmissionRequest<'_>,
+    before: &BTreeMap<Key, String>,
+    new: &Value,
+) -> Result<(), Status> {
+    let mut causes = Vec::new();
+    for (key, field) in allocated(new).iter().filter(|(key, _)| &*key.resource == PORTS && !before.contains_key(key)) {
+        let port = key.name.split('-').next().unwrap_or_default();
+        if !port.parse().is_ok_and(|port| NODE_PORTS.contains(&port)) {
+            let (first, last) = (NODE_PORTS.start, NODE_PORTS.end - 1);
+            let message = format!(
+                "Invalid value: {port}: provided port is not in the valid range. The range of valid ports is {first}-{last}"
+            );
+            causes.push(Cause { reason: "FieldValueInvalid", message, field: field.clone() });
+        }
+    }
+    if causes.is_empty() { Ok(()) } else { Err(invalid(request.kind, request.name, causes)) }
+}
+
+fn allocate_cluster_ip(
+    request: &AdmissionRequest<'_>,
+    spec: &mut Value,
+    random: fn() -> u64,
+    drawn: &mut Vec<Key>,
+) -> Result<(), Status> {
+    let own = match (request.namespace, request.name) {
+        ("default", "kubernetes") => Some(KUBERNETES),
+        ("kube-system", "kube-dns") => Some(CLUSTER_DNS),
+        _ => None,
+    };
+    let reserved = |address: Ipv4Addr| own != Some(address) && [KUBERNETES, CLUSTER_DNS].contains(&address);
+    if service_type(spec) == "ExternalName" {
+        if let Some(spec) = spec.as_object_mut() {
+            spec.remove("clusterIP");
+            spec.remove("clusterIPs");
+        }
+        return Ok(());
+    }
+    let mut requested = match spec["clusterIP"].as_str().unwrap_or_default() {
+        "" => spec["clusterIPs"][0].as_str().unwrap_or_default().to_owned(),
+        address => address.to_owned(),
+    };
+    if let Some(own) =
+        own.filter(|own| requested.is_empty() && request.cluster.get(ADDRESSES, "", &own.to_string()).is_none())
+    {
+        requested = own.to_string();
+    }
+    let address = match requested.as_str() {
+        "None" => "None".to_owned(),
+        "" => {
+            let address = free_address(request.cluster, random)?;
+            drawn.push(Key::new(ADDRESSES, "", &address));
+            address
+        }
+        text => match text.parse::<Ipv4Addr>() {
+            Ok(address) if !reserved(address) && u32::from(address) & !(NETWORK_SIZE - 1) == u32::from(NETWORK) => {
+                address.to_string()
+            }
+            _ => {
+                let reason = if text.parse().is_ok_and(reserved) {
+                    "provided IP is already allocated".to_owned()
+                } else {
+                    format!(
+                        "the provided IP ({text}) is not in the valid range. The range of valid IPs is {NETWORK}/16"
+                    )
+                };
+                let message = format!("Invalid value: [{text:?}]: failed to allocate IP {text}: {reason}");
+                let cause = Cause { reason: "FieldValueInvalid", message, field: ADDRESS_FIELD.into() };
+                return Err(invalid(request.kind, request.name, vec![cause]));
+            }
+        },
+    };
+    spec["clusterIP"] = address.as_str().into();
+    spec["clusterIPs"] = json!([address]);
+    for (field, value) in [("ipFamilies", json!(["IPv4"])), ("ipFamilyPolicy", json!("SingleStack"))] {
+        if spec.get(field).is_none_or(Value::is_null) {
+            spec[field] = value;
+        }
+    }
+    Ok(())
+}
+
+fn free_address(cluster: &dyn ObjectReader, random: fn() -> u64) -> Result<String, Status> {
+    let span = NETWORK_SIZE - STATIC_BAND - 1;
+    let drawn = u32::try_from(random() % u64::from(span)).unwrap_or_default();
+    let start = if injected(Bug::ClaimsNothing) { 0 } else { drawn };
+    // A scan from a random start also detects a full network.
+    let candidates = (0..span)
+        .map(|step| STATIC_BAND + (start + step) % span)
+        .map(|host| Ipv4Addr::from(u32::from(NETWORK) + host).to_string());
+    let mut free = candidates.filter(|address| cluster.get(ADDRESSES, "", address).is_none());
+    free.next().ok_or_else(|| {
+        Status::internal(format!("the service network {NETWORK}/16 has no free address; delete unused Services"))
+    })
+}
+
+fn allocate_node_ports(
+    cluster: &dyn ObjectReader,
+    spec: &mut Value,
+    random: fn() -> u64,
+    drawn: &mut Vec<Key>,
+) -> Result<(), Status> {
+    if !needs_node_ports(spec) {
+        return Ok(());
+    }
+    let mut taken: Vec<Key> = Vec::new();
+    for port in list_mut(spec, "ports") {
+        if port["nodePort"].as_u64().unwrap_or(0) > 0 {
+            continue;
+        }
+        let span = u64::from(NODE_PORTS.end - NODE_PORTS.start);
+        let start = random() % span;
+        let candidates = (0..span).map(|step| u64::from(NODE_PORTS.start) + (start + step) % span);
+        let protocol = protocol(port).to_owned();
+        let free = |number: &u64| {
+            let key = port_key(*number, &protocol);
+            cluster.get(PORTS, "", &key.name).is_none() && !taken.contains(&key)
+        };
+        let found = candidates.clone().find(free);
+        let number =
+            found.ok_or_else(|| Status::internal("no node port is free; delete unused Services of type NodePort"))?;
+        taken.push(port_key(number, &protocol));
+        port["nodePort"] = number.into();
+    }
+    drawn.extend(taken);
+    Ok(())
+}
+
+fn already_allocated(key: &Key, field: String) -> Cause {
+    let value = &*key.name;
+    let message = if &*key.resource == ADDRESSES {
+        format!("Invalid value: [{value:?}]: failed to allocate IP {value}: provided IP is already allocated")
+    } else {
+        let port = value.split('-').next().unwrap_or_default();
+        format!("Invalid value: {port}: provided port is already allocated")
+    };
+    Cause { reason: "FieldValueInvalid", message, field }
+}
+
+/// The objects in a list field; none if the field is not a list.
+fn list_mut<'a>(value: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> {
+    value.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten().filter(|item| item.is_object())
+}
+
+fn port_key(port: u64, protocol: &str) -> Key {
+    Key::new(PORTS, "", &format!("{port}-{}", protocol.to_ascii_lowercase()))
+}
+
+fn protocol(port: &Value) -> &str {
+    port["protocol"].as_str().unwrap_or("TCP")
+}
+
+fn service_type(spec: &Value) -> &str {
+    spec["type"].as_str().unwrap_or("ClusterIP")
+}
+
+fn needs_node_ports(spec: &Value) -> bool {
+    match service_type(spec) {
+        "NodePort" => true,
+        "LoadBalancer" => spec["allocateLoadBalancerNodePorts"].as_bool() != Some(false),
+        _ => false,
+    }
+}

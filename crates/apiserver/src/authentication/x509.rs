@@ -1,0 +1,59 @@
+//! Authentication by client certificate: the common name is the user, and the organizations are the groups.
+use api::reserved_names::AGENT_PURPOSE;
+use api::user::{AGENT, CREDENTIAL, UserInfo};
+use ring::digest::{SHA256, digest};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use x509_parser::oid_registry::Oid;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// The user of a certificate that the caller has verified; `None` if it has no common name.
+#[must_use]
+pub fn user(der: &[u8]) -> Option<UserInfo> {
+    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    let subject = certificate.subject();
+    let name = subject.iter_common_name().next()?.as_str().ok().filter(|name| !name.is_empty())?;
+    let groups: Vec<&str> = subject.iter_organization().filter_map(|group| group.as_str().ok()).collect();
+    let mut credential = "X509SHA256=".to_owned();
+    for byte in digest(&SHA256, der).as_ref() {
+        // Writing to a String cannot fail.
+        let _ = write!(credential, "{byte:02x}");
+    }
+    let mut extra = BTreeMap::from([(CREDENTIAL.into(), vec![credential.into()])]);
+    let usage = certificate.extended_key_usage().ok().flatten();
+    let agent = |oid: &Oid<'_>| oid.iter().is_some_and(|arcs| arcs.eq(AGENT_PURPOSE));
+    if usage.is_some_and(|usage| usage.value.other.iter().any(agent)) {
+        extra.insert(AGENT.into(), vec!["link".into()]);
+    }
+    Some(UserInfo { extra, ..UserInfo::new(name, &groups) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::user::AUTHENTICATED;
+
+    #[test]
+    fn garbage_names_nobody() {
+        for der in [&b""[..], b"\x30", b"\x30\x82\xff\xff\x00", &[0x30; 300]] {
+            assert_eq!(user(der), None);
+        }
+    }
+
+    #[test]
+    fn a_certificate_names_user_groups_and_itself() {
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        params.distinguished_name.push(rcgen::DnType::CommonName, "bob");
+        params.distinguished_name.push(rcgen::DnType::OrganizationName, "devs");
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let der = params.self_signed(&key).expect("a certificate").der().to_vec();
+        let bob = user(&der).expect("a user");
+        assert_eq!((&*bob.name, bob.in_group("devs"), bob.in_group(AUTHENTICATED)), ("bob", true, true));
+        let credential = bob.extra[CREDENTIAL].concat();
+        let digits = credential.strip_prefix("X509SHA256=").expect("the digest of a certificate");
+        let read: Vec<u8> =
+            (0..32).map(|at| u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).expect("digits")).collect();
+        assert_eq!((read.as_slice(), digits.len()), (digest(&SHA256, &der).as_ref(), 64));
+    }
+}

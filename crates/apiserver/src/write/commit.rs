@@ -1,0 +1,258 @@
+//! The last step of a write. The object, its allocations and its quota charges form one command, so all are stored or none.
+use crate::admission::AdmissionChain;
+use crate::encoding::object;
+use crate::http::request::Response;
+use crate::limits::{DRAW_ATTEMPTS, QUOTA_ATTEMPTS, WRITE_ATTEMPTS};
+use crate::read::consistency;
+use crate::request::resource::{MODIFIED, ResourceRequest};
+use crate::write::submit::submit;
+use crate::write::{metadata, quota};
+use api::command::{Change, Condition, Refusal, Write};
+use api::injected_bugs::{Bug, injected};
+use api::kinds;
+use api::kinds::strategy::Allocation;
+use api::object::key::Key;
+use api::object::{BodyError, Object, Uid};
+use api::revision::Millis;
+use api::status::Status;
+use api::validation::invalid::invalid;
+use serde_json::Value;
+use std::sync::Arc;
+use store::view::View;
+
+const _: () = assert!(DRAW_ATTEMPTS > 1, "a random name or address must be retried after a conflict");
+
+/// The object that a write returns to the client.
+pub enum Written {
+    Stored(Arc<Object>),
+    /// The result of a dry run, or the last state of an object that the update removed.
+    NotStored(Value),
+}
+
+impl Written {
+    pub(super) fn respond(&self, call: &ResourceRequest, code: u16) -> Result<Response, Status> {
+        match self {
+            Self::Stored(stored) => object::one(call, code, stored),
+            Self::NotStored(value) => object::answer(call, code, value),
+        }
+    }
+
+    /// The object in the version of the request.
+    #[must_use]
+    pub fn into_value(self, call: &ResourceRequest) -> Value {
+        match self {
+            Self::Stored(stored) => object::value(call, &stored),
+            Self::NotStored(value) => value,
+        }
+    }
+}
+
+/// Stores a new object. If its name was generated and is in use, generates another.
+pub(super) async fn create(
+    call: &ResourceRequest,
+    view: &Arc<View>,
+    mut value: Value,
+    generated_name: bool,
+) -> Result<Arc<Object>, Status> {
+    for attempt in 1..=if generated_name { DRAW_ATTEMPTS } else { 1 } {
+        if attempt > 1 {
+            metadata::generate_name(&mut value);
+        }
+        if let Some(stored) = try_create(call, view.clone(), &mut value).await? {
+            return Ok(stored);
+        }
+    }
+    Err(already_exists(call, &value))
+}
+
+/// Makes the checks of `create` on one view and stores nothing.
+pub(super) fn create_dry_run(
+    call: &ResourceRequest,
+    view: &View,
+    value: &mut Value,
+    generated_name: bool,
+) -> Result<(), Status> {
+    if !generated_name && view.get_key(&call.key(metadata::text(value, "name"))).is_some() {
+        return Err(already_exists(call, value));
+    }
+    allocate(&AdmissionChain::new(call, view, true, None), value)?;
+    quota::charges(call, view, None, value)?;
+    value["metadata"]["uid"] = Uid(rt::unique()).to_string().into();
+    value["metadata"]["creationTimestamp"] = Millis(rt::wall()).rfc3339().into();
+    Ok(())
+}
+
+/// Retries conflicts on allocations and quotas. Returns `None` if the name is in use.
+async fn try_create(
+    call: &ResourceRequest,
+    mut view: Arc<View>,
+    value: &mut Value,
+) -> Result<Option<Arc<Object>>, Status> {
+    let strategy = kinds::strategy(&call.kind);
+    let requested_spec = strategy.allocate.map(|_| value["spec"].clone());
+    let (mut linearizable, mut allocation_conflicts, mut quota_conflicts) = (false, 0, 0);
+    loop {
+        if let Some(spec) = &requested_spec {
+            value["spec"] = spec.clone();
+        }
+        let allocations = allocate(&AdmissionChain::new(call, &view, false, None), value)?;
+        let charges = match quota::charges(call, &view, None, value) {
+            Err(_) if !linearizable => {
+                // This view may be stale: check the quota again on a linearizable read.
+                (view, linearizable) = (consistency::newest(&call.room).await?, true);
+                continue;
+            }
+            Err(_) if quota_conflicts < QUOTA_ATTEMPTS && quota::recount(call, &view).await? => {
+                quota_conflicts += 1;
+                view = consistency::newest(&call.room).await?;
+                continue;
+            }
+            charges => charges?,
+        };
+        let (charges, late_charges) = quota::split(charges);
+        let name = metadata::text(value, "name");
+        let mut writes = vec![put(call, call.key(name), Condition::Absent, value)?];
+        for allocation in &allocations {
+            writes.push(put_new(allocation.key.clone(), &allocation.object)?);
+        }
+        writes.extend(charges);
+        for (key, initial) in (strategy.initial_objects)(&*view, name) {
+            writes.push(put_new(key, &initial)?);
+        }
+        let refused = match submit(call, view.revision(), writes).await? {
+            Ok(objects) => {
+                if !late_charges.is_empty() {
+                    let _ = submit(call, view.revision(), late_charges).await?;
+                }
+                let missing = || Status::internal("the log returned no object for a create");
+                return objects.into_iter().next().map(Some).ok_or_else(missing);
+            }
+            Err(refused) => refused,
+        };
+        let Some(index) = refused.write.checked_sub(1) else { return Ok(None) };
+        let may_retry = refused.refusal == Refusal::Exists && allocation_conflicts + 1 < DRAW_ATTEMPTS;
+        match allocations.into_iter().nth(index) {
+            Some(allocation) if allocation.random && may_retry => allocation_conflicts += 1,
+            Some(allocation) => return Err(invalid(&call.kind, name, vec![allocation.conflict])),
+            // Another request charged the quota or created one of the initial objects.
+            None if quota_conflicts < QUOTA_ATTEMPTS => {
+                quota_conflicts += 1;
+                (view, linearizable) = (consistency::newest(&call.room).await?, true);
+            }
+            None => return Err(quota::contended()),
+        }
+    }
+}
+
+/// One attempt of an update, and the state that it read.
+pub(super) struct UpdateAttempt<'a> {
+    /// Counts from 1.
+    pub number: usize,
+    /// The client named a `resourceVersion`, so a conflict on the object is not retried.
+    pub conditional: bool,
+    pub dry_run: bool,
+    pub view: &'a View,
+    pub current: Arc<Object>,
+    /// `current`, decoded and defaulted.
+    pub old: &'a Value,
+}
+
+/// Replaces the object if it is unchanged since it was read; removes it if `new` lacks the last finalizer of a deleted object.
+/// Returns `None` if the caller must read the object again and retry.
+pub(super) async fn update(
+    call: &ResourceRequest,
+    attempt: UpdateAttempt<'_>,
+    mut new: Value,
+) -> Result<Option<Written>, Status> {
+    let UpdateAttempt { number, conditional, dry_run, view, current, old } = attempt;
+    let charges = match quota::charges(call, view, Some(old), &new) {
+        // The first view may be stale: check the quota again on a linearizable read.
+        Err(_) if number == 1 => return Ok(None),
+        charges => charges?,
+    };
+    if dry_run {
+        return Ok(Some(Written::NotStored(new)));
+    }
+    let key = current.key.clone();
+    let condition =
+        if injected(Bug::PatchesBlindly) { Condition::Exists } else { Condition::Revision(current.revision) };
+    let removes = metadata::can_be_removed(&call.kind, &new);
+    let mut writes = if removes {
+        remove(call, view, key, condition, old)
+    } else {
+        replace(call, view, key, condition, old, &mut new)?
+    };
+    let first_charge = writes.len();
+    if !removes {
+        writes.extend(charges);
+    }
+    match submit(call, view.revision(), writes).await? {
+        Ok(_) if removes => {
+            new["metadata"]["resourceVersion"] = current.revision.to_string().into();
+            Ok(Some(Written::NotStored(new)))
+        }
+        Ok(objects) => Ok(Some(Written::Stored(objects.into_iter().next().unwrap_or(current)))),
+        Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => Err(call.not_found()),
+        // Only a quota changed, so even a conditional update may be retried.
+        Err(refused) if refused.write >= first_charge && number < QUOTA_ATTEMPTS => Ok(None),
+        Err(refused) if refused.write >= first_charge => Err(quota::contended()),
+        Err(_) if conditional || number >= WRITE_ATTEMPTS => Err(call.conflict(MODIFIED)),
+        Err(_) => Ok(None),
+    }
+}
+
+/// The writes that store `new`, record its new allocations and release those that only `old` has.
+fn replace(
+    call: &ResourceRequest,
+    view: &View,
+    key: Key,
+    condition: Condition,
+    old: &Value,
+    new: &mut Value,
+) -> Result<Vec<Write>, Status> {
+    if !call.target.subresource.is_empty() {
+        return Ok(vec![put(call, key, condition, new)?]);
+    }
+    let allocations = allocate(&AdmissionChain::new(call, view, false, Some(old)), new)?;
+    let mut writes = vec![put(call, key, condition, new)?];
+    for allocation in allocations {
+        writes.push(put_new(allocation.key, &allocation.object)?);
+    }
+    let kept = (kinds::strategy(&call.kind).allocated_keys)(new);
+    writes.extend(release(call, view, old).filter(|write| !kept.contains(&write.key)));
+    Ok(writes)
+}
+
+/// The writes that remove `old` and release its allocations.
+pub(super) fn remove(call: &ResourceRequest, view: &View, key: Key, condition: Condition, old: &Value) -> Vec<Write> {
+    std::iter::once(Write { key, condition, change: Change::Delete }).chain(release(call, view, old)).collect()
+}
+
+/// The write that stores `value` in its storage version. Fails with 413 if it is too large.
+pub(super) fn put(call: &ResourceRequest, key: Key, condition: Condition, value: &Value) -> Result<Write, Status> {
+    match kinds::body(&call.kind.resource, &kinds::to_storage(&call.kind, value)) {
+        Ok(body) => Ok(Write { key, condition, change: Change::Put(body) }),
+        Err(error @ BodyError::TooLarge(_)) => Err(Status::new(413, "RequestEntityTooLarge", error.to_string())),
+        Err(error) => Err(Status::bad_request(error.to_string())),
+    }
+}
+
+/// The write that creates an object which a strategy built.
+fn put_new(key: Key, value: &Value) -> Result<Write, Status> {
+    let body = kinds::body(&key.resource, value).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(Write { key, condition: Condition::Absent, change: Change::Put(body) })
+}
+
+fn allocate(admission: &AdmissionChain<'_>, value: &mut Value) -> Result<Vec<Allocation>, Status> {
+    let Some(allocate) = kinds::strategy(&admission.call.kind).allocate else { return Ok(Vec::new()) };
+    admission.run(|admission, value| allocate(admission, value, rt::random), value)
+}
+
+fn release(call: &ResourceRequest, view: &View, old: &Value) -> impl Iterator<Item = Write> {
+    let keys = (kinds::strategy(&call.kind).allocated_keys)(old).into_iter().filter(|key| view.get_key(key).is_some());
+    keys.map(|key| Write { key, condition: Condition::Exists, change: Change::Delete })
+}
+
+fn already_exists(call: &ResourceRequest, value: &Value) -> Status {
+    Status::already_exists(&call.kind.group, &call.kind.plural, metadata::text(value, "name"))
+}

@@ -1,0 +1,168 @@
+//! Decides whether a deletion removes an object or only marks it (Kubernetes' `BeforeDelete` and
+//! `updateForGracefulDeletionAndFinalizers`). Delete, delete of a collection and eviction share it.
+use crate::admission::AdmissionChain;
+use crate::encoding::{decode, object};
+use crate::http::request::Response;
+use crate::request::options::{DeleteOptions, DeletionPropagation, FieldValidation, delete_options, revision};
+use crate::request::resource::ResourceRequest;
+use crate::write::{commit, metadata};
+use api::admission::request::Operation;
+use api::command::{Condition, Write};
+use api::injected_bugs::{Bug, injected};
+use api::kind::DeleteReturns;
+use api::kinds;
+use api::object::Object;
+use api::revision::Millis;
+use api::schema::structure::DELETE_OPTIONS;
+use api::status::Status;
+use serde_json::{Map, Value, json};
+use std::sync::Arc;
+use store::view::View;
+
+const FOREGROUND: &str = "foregroundDeletion";
+const ORPHAN: &str = "orphan";
+
+pub enum DeleteOutcome {
+    /// The object is already being deleted, and the request changes nothing.
+    Unchanged,
+    /// The object stays, with a deletion timestamp, until its finalizers are removed and its grace period ends.
+    Marked(Value),
+    /// The writes that remove the object and release its allocations.
+    Removed(Vec<Write>),
+}
+
+impl DeleteOutcome {
+    /// # Errors
+    /// 413 if the marked object is too large.
+    pub fn into_writes(self, call: &ResourceRequest, current: &Object) -> Result<Vec<Write>, Status> {
+        Ok(match self {
+            Self::Unchanged => Vec::new(),
+            Self::Marked(value) => {
+                vec![commit::put(call, current.key.clone(), Condition::Revision(current.revision), &value)?]
+            }
+            Self::Removed(writes) => writes,
+        })
+    }
+}
+
+/// Reads the DeleteOptions from the body and the query.
+///
+/// # Errors
+/// 400, 413 or 415 for the body, 422 for values out of range.
+pub fn read_options(call: &ResourceRequest) -> Result<DeleteOptions, Status> {
+    // Kubernetes also ignores unknown fields of options.
+    let decoded = decode::message(&call.request, DELETE_OPTIONS, FieldValidation::Ignore)?;
+    delete_options(&call.query, decoded.map(|decoded| decoded.value).as_ref())
+}
+
+/// # Errors
+/// 409 if the `uid` or `resourceVersion` of the options differs from the object's.
+pub fn check_preconditions(call: &ResourceRequest, options: &DeleteOptions, current: &Object) -> Result<(), Status> {
+    let kind = &call.kind;
+    let conflict = |reason: String| Status::conflict(&kind.group, &kind.kind, &call.target.name, &reason);
+    if let Some(uid) = options.uid.as_ref().filter(|uid| **uid != current.uid.to_string()) {
+        return Err(conflict(format!(
+            "the UID in the precondition ({uid}) does not match the UID in record ({}). The object might have been deleted and then recreated",
+            current.uid
+        )));
+    }
+    if let Some(requested) = &options.revision
+        && revision(requested)? != current.revision
+    {
+        return Err(conflict(format!(
+            "the ResourceVersion in the precondition ({requested}) does not match the ResourceVersion in record ({}). The object might have been modified",
+            current.revision
+        )));
+    }
+    Ok(())
+}
+
+/// Runs validating admission, then applies the propagation policy, the finalizers and the grace period.
+///
+/// # Errors
+/// 403 from an admission plug-in, 400 for an object with damaged metadata.
+pub fn plan(
+    call: &ResourceRequest,
+    view: &View,
+    options: &DeleteOptions,
+    current: &Object,
+) -> Result<DeleteOutcome, Status> {
+    let strategy = &kinds::strategy(&call.kind).delete;
+    let old = object::value(call, current);
+    // For admission, an eviction is the creation of an Eviction.
+    let operation = if call.target.subresource == "eviction" { Operation::Create } else { Operation::Delete };
+    AdmissionChain { call, view, operation, dry_run: options.dry_run, old: Some(&old) }.validate(&old)?;
+
+    let mut new = old.clone();
+    let meta = metadata::fields_mut(&call.kind, &mut new)?;
+    let orphans = strategy.orphans_by_default && !has_propagation_finalizer(meta);
+    set_propagation_finalizer(meta, options.propagation.or(orphans.then_some(DeletionPropagation::Orphan)));
+    let has_finalizers = meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
+    let blocked = (has_finalizers || (strategy.is_blocked)(&old)) && !injected(Bug::DeletesHeld);
+    let grace_seconds = (strategy.grace_seconds)(&old, options.grace_seconds);
+    if grace_seconds == 0 && !blocked {
+        let condition = Condition::Revision(current.revision);
+        return Ok(DeleteOutcome::Removed(commit::remove(call, view, current.key.clone(), condition, &old)));
+    }
+
+    let shortens_grace =
+        old["metadata"]["deletionGracePeriodSeconds"].as_u64().is_some_and(|before| grace_seconds < before);
+    if metadata::text(&old, "deletionTimestamp").is_empty() || shortens_grace {
+        let now = Millis(rt::wall());
+        meta.insert("deletionTimestamp".into(), Millis(now.0 + grace_seconds * 1_000).rfc3339().into());
+        meta.insert("deletionGracePeriodSeconds".into(), grace_seconds.into());
+        if meta.contains_key("generation") {
+            metadata::increment_generation(&old, &mut new);
+        }
+        (strategy.mark_terminating)(&mut new, now);
+    }
+    Ok(if new == old { DeleteOutcome::Unchanged } else { DeleteOutcome::Marked(new) })
+}
+
+fn has_propagation_finalizer(meta: &Map<String, Value>) -> bool {
+    let mut list = meta.get("finalizers").and_then(Value::as_array).into_iter().flatten();
+    list.any(|finalizer| *finalizer == FOREGROUND || *finalizer == ORPHAN)
+}
+
+/// Records the propagation policy as a finalizer, which the garbage collector removes when it is done.
+fn set_propagation_finalizer(meta: &mut Map<String, Value>, propagation: Option<DeletionPropagation>) {
+    let Some(propagation) = propagation else { return };
+    let mut list: Vec<Value> = meta.get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
+    list.retain(|finalizer| *finalizer != FOREGROUND && *finalizer != ORPHAN);
+    match propagation {
+        DeletionPropagation::Background => {}
+        DeletionPropagation::Foreground => list.push(FOREGROUND.into()),
+        DeletionPropagation::Orphan => list.push(ORPHAN.into()),
+    }
+    if list.is_empty() {
+        meta.remove("finalizers");
+    } else {
+        meta.insert("finalizers".into(), list.into());
+    }
+}
+
+/// The HTTP status code for a deletion that has only begun.
+pub(super) fn pending_code(options: &DeleteOptions) -> u16 {
+    if options.accepts { 202 } else { 200 }
+}
+
+/// Responds with a Status if the object was removed and its kind does not return the object.
+pub(super) fn respond(
+    call: &ResourceRequest,
+    options: &DeleteOptions,
+    object: &Arc<Object>,
+    removed: bool,
+) -> Result<Response, Status> {
+    if !removed {
+        return object::one(call, pending_code(options), object);
+    }
+    if call.kind.delete_returns == DeleteReturns::Object {
+        return object::one(call, 200, object);
+    }
+    let mut details = json!({"name": call.target.name, "kind": &*call.kind.plural, "uid": object.uid.to_string()});
+    if !call.kind.group.is_empty() {
+        details["group"] = (*call.kind.group).into();
+    }
+    let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
+    object::plain(call.form, 200, &status)
+}

@@ -1,0 +1,76 @@
+//! Keeps `metadata.managedFields` for a request: calls `api::server_side_apply` with the request's field manager.
+use crate::request::options::WriteOptions;
+use crate::request::resource::ResourceRequest;
+use api::server_side_apply::FieldManager;
+use api::server_side_apply::schema_path::SchemaPath;
+use api::status::Status;
+use serde_json::Value;
+
+/// Merges the applied configuration `requested` into `old`. `/status` applies only the status; the main resource applies
+/// everything else.
+///
+/// # Errors
+/// 409 that names the fields of other managers.
+pub fn apply(
+    call: &ResourceRequest,
+    old: Option<&Value>,
+    requested: &Value,
+    options: &WriteOptions,
+) -> Result<Value, Status> {
+    let mut requested = requested.clone();
+    let status = call.target.subresource == "status";
+    if let Some(fields) = requested.as_object_mut() {
+        fields.retain(|name, _| match name.as_str() {
+            "apiVersion" | "kind" | "metadata" => true,
+            "status" => status || call.kind.subresource("status").is_none(),
+            _ => !status,
+        });
+    }
+    if status
+        && !api::kinds::strategy(&call.kind).subresource("status").metadata.contains(&"labels")
+        && let Some(meta) = requested.get_mut("metadata").and_then(Value::as_object_mut)
+    {
+        meta.remove("labels");
+    }
+    api::server_side_apply::apply(
+        SchemaPath::of(&call.kind),
+        old,
+        &requested,
+        field_manager(call, options, &call.kind.api_version(), &now()),
+    )
+}
+
+/// Records in `new` the fields that a write other than apply has set.
+pub fn update(call: &ResourceRequest, old: Option<&Value>, new: &mut Value, options: &WriteOptions) {
+    // The creator does not own the status if that is a subresource.
+    let unowned = old.is_none() && call.kind.subresource("status").is_some();
+    let status = new.as_object_mut().filter(|_| unowned).and_then(|new| new.remove("status"));
+    api::server_side_apply::note(
+        SchemaPath::of(&call.kind),
+        old,
+        new,
+        field_manager(call, options, &call.kind.api_version(), &now()),
+    );
+    if let Some(status) = status {
+        new["status"] = status;
+    }
+}
+
+fn now() -> String {
+    api::revision::Millis(rt::wall()).rfc3339().to_string()
+}
+
+fn field_manager<'a>(
+    call: &'a ResourceRequest,
+    options: &'a WriteOptions,
+    api_version: &'a str,
+    time: &'a str,
+) -> FieldManager<'a> {
+    FieldManager {
+        name: call.manager(&options.manager),
+        api_version,
+        subresource: &call.target.subresource,
+        time,
+        force: options.force,
+    }
+}
