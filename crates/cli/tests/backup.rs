@@ -42,10 +42,7 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
     let output = simulate(&member, "--runs 3 --seed 1 --for 10s --twice --output json");
     let (err, out) = (text(&output.stderr), text(&output.stdout));
     assert!(output.status.success(), "{err}\n{out}");
-    assert!(
-        err.contains("2 nodes; not at rest there, and need not come to rest: 3"),
-        "never, its set and its pod: {err}"
-    );
+    assert!(err.contains("2 nodes; 3 objects had not converged"), "never, its set and its pod: {err}");
     let report: Value = serde_json::from_str(&out).expect("JSON");
     assert!(report["seeds"] == 3 && report["faults"].as_u64() > Some(0), "{report}");
 

@@ -60,8 +60,6 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("simulate --threads 0", 2, "--threads"),
     ("simulate --seed 18446744073709551615 --runs 2", 1, "--seed"),
     ("simulate --faults none,cut", 1, "all or none"),
-    ("simulate --nodes 0 --for 1h", 1, "other flags"),
-    ("simulate --nodes 0 --minimize", 1, "other flags"),
     ("simulate --log /proc/none", 1, "can be written"),
     ("simulate --timeline none/page.html", 1, "can be written"),
     ("bench log --clients 0", 2, "1 to 10000"),
@@ -179,4 +177,12 @@ fn a_sweep_goes_on_after_a_failure_and_lists_every_seed() {
     let printed = text(&output.stderr);
     let last = printed.lines().last().unwrap_or_default();
     assert!(!output.status.success() && ["71", "72", "73"].iter().all(|seed| last.contains(seed)), "{printed}");
+}
+
+#[test]
+fn a_simulation_without_nodes_takes_the_same_flags() {
+    let output = run("simulate --nodes 0 --runs 1 --for 1s --faults stop");
+    assert!(output.status.success() && text(&output.stdout).contains("violations=0"), "{output:?}");
+    let scenario = text(&run("simulate --nodes 0 --for 1h --print").stdout).to_string();
+    assert!(scenario.contains("nodes 0\nfor 3600s\n") && scenario.contains(" log\n"), "{scenario}");
 }

@@ -116,7 +116,7 @@ fn the_simulators_invariants_hold_on_real_hosts() {
 fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Recording) {
     let violations = external_run::judge(&mut whole);
     let responses =
-        |method: &str, code: u16| whole.spoken.iter().filter(|one| one.method == method && one.code == code).count();
+        |method: &str, code: u16| whole.api_calls.iter().filter(|one| one.method == method && one.code == code).count();
     let unknown = record.unknown.load(Ordering::SeqCst);
     let acknowledged: u64 = record.acknowledged().iter().sum();
     let events: Vec<usize> = whole.watches.iter().map(|watched| watched.seen.len()).collect();
@@ -125,7 +125,7 @@ fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Rec
     println!(
         "{} answers, {acknowledged} writes acknowledged, {unknown} requests unknown; GET 200: {}, GET 404: {}, POST 201: {}, \
          PUT 200: {}, PUT 409: {}; watches: {events:?} events over {connections:?} connections; log: {} entries, {} revisions",
-        whole.spoken.len(),
+        whole.api_calls.len(),
         responses("GET", 200),
         responses("GET", 404),
         responses("POST", 201),
@@ -136,7 +136,7 @@ fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Rec
     );
     let violations: Vec<String> = violations.iter().map(ToString::to_string).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
-    for after in &whole.members.calm.members {
+    for after in &whole.members.recovery.members {
         let fold = reference.at(after.index);
         assert_eq!((fold.revision().0, fold.hash()), (after.revision, after.hash), "{after:?} is the fold of the log");
     }
@@ -166,12 +166,13 @@ fn fails_where_one_answer_differs(whole: Evidence) {
         assert!(found.iter().any(|violation| violation.invariant == what), "{what}: {found:?}");
     };
     broken("answered", &|whole| {
-        let reads = whole.spoken.iter_mut().filter(|one| one.code == 200 && one.answer["data"]["count"].is_string());
+        let reads = whole.api_calls.iter_mut().filter(|one| one.code == 200 && one.answer["data"]["count"].is_string());
         reads.last().expect("a read of the counter").answer["data"]["count"] = "0".into();
     });
     broken("answered", &|whole| {
-        let old = whole.spoken.iter().find(|one| one.method == "PUT" && one.code == 200).expect("a write").clone();
-        let last = whole.spoken.iter_mut().rfind(|one| one.method == "PUT" && one.path == old.path && one.code == 200);
+        let old = whole.api_calls.iter().find(|one| one.method == "PUT" && one.code == 200).expect("a write").clone();
+        let last =
+            whole.api_calls.iter_mut().rfind(|one| one.method == "PUT" && one.path == old.path && one.code == 200);
         last.expect("a later write").answer = old.answer;
     });
     broken("watched", &|whole| _ = whole.watches[0].seen.remove(5));

@@ -1,8 +1,8 @@
-//! Plants each bug in turn (or those that are named) and says which seed finds it: the rows of the table in docs/simulation.md. A number
-//! among the names is how many seeds are tried.
+//! Injects each bug in turn and prints the seed that finds it, as rows for `docs/simulation.md`. Optional arguments: the
+//! number of seeds to try, and names of bugs.
 use api::injected_bugs::Bug;
-use simulation::find_bug::{find, of_members};
-use simulation::whole::ScenarioFile;
+use simulation::ScenarioFile;
+use simulation::find_bug::{find, scenario_for};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -21,11 +21,11 @@ fn main() {
         std::process::exit(2);
     }
     for bug in Bug::ALL.iter().filter(|bug| names.is_empty() || names.iter().any(|name| name == bug.name())) {
-        match find(Some(*bug), &ScenarioFile::default(), 1, seeds, cores) {
+        match find(Some(*bug), &scenario_for(*bug), 1, seeds, cores) {
             Some(found) => {
                 let line = found.violation.found.replace('|', "/");
                 eprintln!("{}: {line}", bug.name());
-                let alone = if of_members(*bug) { " (members alone)" } else { "" };
+                let alone = if scenario_for(*bug).size.members_only() { " (members only)" } else { "" };
                 let (seed, invariant) = (found.seed, found.violation.invariant);
                 println!("| {} | {} | {seed}{alone} | {invariant} |", bug.name(), bug.description());
             }

@@ -1,5 +1,5 @@
-//! What a run of a whole cluster leaves behind for its invariants: what members alone leave, and what watchers were given, how containers
-//! ran in fact, and what calm brought.
+//! The data that a run collects for the invariants: logs, API calls, watches, container runs, and the result of the
+//! recovery phase.
 pub mod api_calls;
 pub mod commands;
 pub(crate) mod counters;
@@ -11,34 +11,42 @@ use crate::adapters::machine::Life;
 use crate::evidence::api_calls::ApiCall;
 use crate::evidence::commands::AppliedCommand;
 use crate::evidence::log::LogEvidence;
+use crate::scenario::size::Size;
 use crate::world::clock::Nanos;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long nothing may be written once all is at rest.
-pub(crate) const SILENCE: Duration = Duration::from_secs(60);
+/// The process name under which the start and the end of the fault phase are recorded.
+pub const FAULT_PHASE: &str = "faults";
+
+/// How long a converged cluster is observed, to check that it writes nothing. Without controllers, this only gives the
+/// watchers time to catch up.
+pub(crate) fn idle_period(size: Size) -> Duration {
+    Duration::from_secs(if size.members_only() { 8 } else { 60 })
+}
 
 /// One watch of the API, over all its connections.
 #[derive(Clone, Debug, Default)]
-pub struct Watched {
+pub struct ApiWatch {
     pub resource: &'static str,
     /// Only objects with this label.
     pub label: Option<(&'static str, &'static str)>,
     /// Only objects of this namespace.
     pub namespace: Option<&'static str>,
-    /// The revision after which it began.
+    /// The revision after which the watch started.
     pub from: u64,
-    pub seen: Vec<Seen>,
+    pub seen: Vec<ReceivedEvent>,
     pub connections: u32,
-    /// The client left it when it had been told of this revision, by an event or a bookmark; `None`: it never did.
+    /// The last revision received, in an event or a bookmark, when the client closed the watch. `None` if it stayed
+    /// open.
     pub left: Option<u64>,
-    /// It was told in the end that what it wants is no longer kept (410).
+    /// The watch ended with 410 Gone.
     pub expired: bool,
 }
 
 /// One event as a client read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct ReceivedEvent {
     /// `ADDED`, `MODIFIED`, `DELETED`.
     pub what: String,
     pub uid: String,
@@ -47,64 +55,63 @@ pub struct Seen {
 
 /// Watches that several tasks write to.
 #[derive(Clone, Default)]
-pub struct Watches(Arc<Mutex<Vec<Watched>>>);
+pub struct ApiWatches(Arc<Mutex<Vec<ApiWatch>>>);
 
-impl Watches {
-    /// Begins one; its number.
-    pub fn begin(&self, watched: Watched) -> usize {
+impl ApiWatches {
+    /// Adds a watch and returns its index.
+    pub fn begin(&self, watched: ApiWatch) -> usize {
         let mut all = self.lock();
         all.push(watched);
         all.len() - 1
     }
 
-    /// Reads or extends all.
-    pub fn with<T>(&self, body: impl FnOnce(&mut Vec<Watched>) -> T) -> T {
+    /// Reads or changes the watches.
+    pub fn with<T>(&self, body: impl FnOnce(&mut Vec<ApiWatch>) -> T) -> T {
         body(&mut self.lock())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Watched>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<ApiWatch>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// What becomes of a process, seen from outside.
+/// A process started, stopped or changed its Raft role.
 #[derive(Clone, Debug)]
-pub struct Mark {
+pub struct ProcessEvent {
     pub time: Nanos,
-    /// `m1`, `n2`, or `storm` itself.
-    pub who: String,
-    pub what: Marked,
+    /// `m1`, `n2`, or [`FAULT_PHASE`].
+    pub process: String,
+    pub what: Transition,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Marked {
+pub enum Transition {
     Up,
     Down,
-    /// It leads, in this term.
+    /// The member became leader in this term.
     Leads(u64),
     Follows,
 }
 
-/// All that invariants are given.
+/// The input of the log invariants.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
-    /// Members alone: their logs, what they showed, the fold.
     pub members: LogEvidence,
-    /// What each command did, in the order of the log.
-    pub deeds: Vec<AppliedCommand>,
-    pub watches: Vec<Watched>,
-    /// Some member keeps little of the past, or began with a snapshot, and may say so to a watch.
-    pub forgets: bool,
-    /// What clients were told, by end of the exchange.
-    pub spoken: Vec<ApiCall>,
+    /// The commands that changed something, in log order.
+    pub commands: Vec<AppliedCommand>,
+    pub watches: Vec<ApiWatch>,
+    /// Some member has short retention or started from a snapshot, so a watch may expire.
+    pub watches_may_expire: bool,
+    /// The answered API calls, ordered by the time of the response.
+    pub api_calls: Vec<ApiCall>,
     pub lives: Vec<Life>,
-    /// How processes came and went, who led, and when the storm began (`Up`) and was over (`Down`).
-    pub marks: Vec<Mark>,
-    /// Why the cluster did not come to rest in time, if it did not.
-    pub unrest: Option<String>,
-    /// What was written while nothing was to be done.
-    pub noise: Vec<String>,
-    /// Commands that clients were told of.
+    /// Includes the start (`Up`) and the end (`Down`) of the fault phase.
+    pub process_events: Vec<ProcessEvent>,
+    /// The reason why the cluster did not converge in time, if any.
+    pub convergence_error: Option<String>,
+    /// The commands that were written after the cluster had converged.
+    pub idle_writes: Vec<String>,
+    /// The number of workload requests that got a response.
     pub answered: u64,
     pub unanswered: u64,
 }

@@ -1,175 +1,166 @@
-//! What goes wrong in a whole cluster, a kind a file, each with its rate and its bounds. A plan is data: drawn before the run, printed as
-//! lines of text with a failure, cut down when a failure is minimized. A kind draws, begins and undoes; it judges nothing.
-mod armed;
-mod blackout;
-mod crash;
-mod cut;
-mod die;
-mod dull;
+//! The list of fault kinds, and fault plans. A plan is drawn before the run, printed as text with a failure, and
+//! reduced by the minimizer.
+mod disk;
 mod fault;
-mod fill;
-mod flap;
-mod isolate;
-mod jump;
-mod lie;
-mod lose;
-mod migrate;
-mod misdirect;
-mod pause;
-mod power_loss;
-mod reboot;
-mod reinstall;
-mod replace;
-mod rot;
-mod slow;
-mod split;
-mod stall;
-mod stop;
-mod suspend;
-mod unattached;
-mod volumes;
+mod network;
+mod node;
+mod process;
 
 use super::scenario::size::Size;
 use super::scenario::units::millis;
 use crate::world::random::Stream;
-pub(crate) use fault::{AGENTS, FaultTarget, MEMBERS_MIN, PLACED};
-pub use fault::{Fault, Step, Who};
-pub use lie::TRUSTED;
+pub use disk::TRUSTED_LIE;
+pub(crate) use fault::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
+pub use fault::{Fault, PlannedFault, Process};
 use serde::{Deserialize, Serialize};
 
-/// All kinds. A new one goes to the end: what an old seed draws does not change then.
+/// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
 pub const ALL: [&Fault; 27] = [
-    &stop::FAULT,
-    &crash::FAULT,
-    &power_loss::FAULT,
-    &reboot::FAULT,
-    &pause::FAULT,
-    &cut::FAULT,
-    &isolate::FAULT,
-    &stall::FAULT,
-    &lose::FAULT,
-    &slow::FAULT,
-    &armed::FAULT,
-    &suspend::FAULT,
-    &fill::FAULT,
-    &jump::FAULT,
-    &replace::FAULT,
-    &rot::FAULT,
-    &misdirect::FAULT,
-    &lie::FAULT,
-    &migrate::FAULT,
-    &split::FAULT,
-    &flap::FAULT,
-    &blackout::FAULT,
-    &die::FAULT,
-    &dull::FAULT,
-    &reinstall::FAULT,
-    &volumes::FAULT,
-    &unattached::FAULT,
+    &process::STOP,
+    &process::CRASH,
+    &process::POWER_LOSS,
+    &node::REBOOT,
+    &process::PAUSE,
+    &network::CUT,
+    &network::ISOLATE,
+    &disk::STALL,
+    &network::LOSE,
+    &network::SLOW,
+    &process::CRASH_AT_WRITE,
+    &process::SUSPEND,
+    &disk::FILL,
+    &process::JUMP,
+    &process::REPLACE,
+    &disk::ROT,
+    &disk::MISDIRECT,
+    &disk::LIE,
+    &network::MIGRATE,
+    &network::SPLIT,
+    &network::FLAP,
+    &network::BLACKOUT,
+    &process::CRASH_AT_AWAIT,
+    &process::DULL,
+    &node::REINSTALL,
+    &node::NO_VOLUMES,
+    &node::NO_POD_NETWORK,
 ];
 
-/// Draws after which a kind has met every sort of process that it meets.
-const FORMS: u64 = 64;
+/// Enough draws for a kind to produce every combination of members and agents that it supports.
+const SAMPLE_DRAWS: u64 = 64;
 
-/// The kind of this name.
+/// Looks up a kind by name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Fault> {
     ALL.into_iter().find(|fault| fault.name == name)
 }
 
-/// Steps in the order they begin.
-pub type Plan = Vec<Step>;
+/// Faults, ordered by start time.
+pub type Plan = Vec<PlannedFault>;
 
-/// Draws a plan from these kinds. Each seed has some of them only, and some have none.
+/// Draws a plan from a random subset of `kinds`. Some seeds get an empty plan.
 #[must_use]
 pub fn draw(random: &mut Stream, size: Size, kinds: &[&'static Fault]) -> Plan {
-    // A stream for each kind: one more kind changes no seed that does not have it.
+    // Each kind has its own stream, so a new kind changes only the seeds that select it.
     let base = random.bits();
     let has = |fault: &&'static Fault| Stream::new(base, fault.name).chance(fault.rate);
     let kinds: Vec<&'static Fault> = kinds.iter().copied().filter(has).collect();
     if kinds.is_empty() || random.chance(50) {
         return Plan::new();
     }
-    // About one in two seconds at most.
-    let count = random.between(1, (size.span / 2_000).max(2));
+    let millis_per_fault = if size.members_only() { 600 } else { 2_000 };
+    let count = random.between(1, (size.span / millis_per_fault).max(2));
     let mut plan: Plan = (0..count)
         .filter_map(|_| {
             let fault = *random.pick(&kinds);
-            step(random, size, fault)
+            draw_fault(random, size, fault)
         })
         .collect();
     plan.sort_by_key(|step| step.at);
     plan
 }
 
-fn step(random: &mut Stream, size: Size, fault: &'static Fault) -> Option<Step> {
+fn draw_fault(random: &mut Stream, size: Size, fault: &'static Fault) -> Option<PlannedFault> {
     let drawn = (fault.draw)(random, size);
-    // Most are over soon; some outlast sessions, elections, and the patience of the cluster with a silent node.
-    let lasts = if random.chance(600) { random.between(50, 2_000) } else { random.between(2_000, 25_000) };
+    let lasts = draw_duration(random, size, fault);
     let at = random.below(size.span);
-    let (who, amount) = drawn?;
-    Some(Step { at, lasts: lasts.clamp(fault.lasts.0, fault.lasts.1), fault, who, amount })
+    let (targets, amount) = drawn?;
+    Some(PlannedFault { at, lasts, fault, targets, amount })
 }
 
-impl Step {
-    /// Reads a line as `Display` writes it: `at 3s for 500ms cut m1 n2`, `at 0s for 9s lose 120`.
+fn draw_duration(random: &mut Stream, size: Size, fault: &Fault) -> u64 {
+    if size.members_only() {
+        // Most faults are shorter than an election. Some last through several.
+        return if random.chance(700) { random.between(5, 800) } else { random.between(800, 8_000) };
+    }
+    // Most faults are short. Some outlast sessions, elections, and the grace period of a silent node.
+    let millis = if random.chance(600) { random.between(50, 2_000) } else { random.between(2_000, 25_000) };
+    millis.clamp(fault.lasts.0, fault.lasts.1)
+}
+
+impl PlannedFault {
+    /// Parses a line as `Display` writes it: `at 3s for 500ms cut m1 n2`, `at 0s for 9s lose 120`.
     ///
     /// # Errors
-    /// What is wrong with it, and what would be right.
+    /// If the syntax is wrong, or the targets or the amount do not suit the kind.
     pub fn read(line: &str) -> Result<Self, String> {
         let form = "say `at TIME for TIME FAULT [m1 n2 …] [AMOUNT]`";
         let words: Vec<&str> = line.split_whitespace().collect();
         let ["at", at, "for", lasts, name, rest @ ..] = words.as_slice() else { return Err(form.into()) };
         let names = || ALL.map(|fault| fault.name).join(", ");
         let fault = find(name).ok_or_else(|| format!("there is no fault `{name}`: {}", names()))?;
-        let (mut who, mut amount) = (Vec::new(), 0);
+        let (mut targets, mut amount) = (Vec::new(), 0);
         for word in rest {
-            match (Who::read(word), word.parse()) {
-                (Some(one), _) => who.push(one),
+            match (Process::read(word), word.parse()) {
+                (Some(one), _) => targets.push(one),
                 (None, Ok(number)) => amount = number,
                 (None, Err(_)) => return Err(format!("`{word}` is neither a process (m1, n2) nor a number; {form}")),
             }
         }
-        let step = Self { at: millis(at)?, lasts: millis(lasts)?, fault, who, amount };
-        step.complete()
+        let step = Self { at: millis(at)?, lasts: millis(lasts)?, fault, targets, amount };
+        step.validate()
     }
 
-    /// Whether it names as many as its kind meets.
-    fn complete(self) -> Result<Self, String> {
-        let wanted = self.fault.meets(Size::default()).unwrap_or(0);
-        let (name, most) = (self.fault.name, self.fault.most);
-        if self.who.len() != wanted {
-            return Err(format!("`{name}` meets {wanted} processes, {} are named", self.who.len()));
+    /// Checks the targets and the amount against the kind.
+    fn validate(self) -> Result<Self, String> {
+        let wanted = self.fault.target_count(Size::default()).unwrap_or(0);
+        let (name, amount_max) = (self.fault.name, self.fault.amount_max);
+        if self.targets.len() != wanted {
+            return Err(format!("`{name}` needs {wanted} processes, but the line names {}", self.targets.len()));
         }
-        let members = |who: &[Who]| who.iter().map(|one| matches!(one, Who::Member(_))).collect::<Vec<_>>();
-        let meets = |seed: u64| (self.fault.draw)(&mut Stream::new(seed, "form"), Size::default());
-        if wanted > 0 && !(0..FORMS).filter_map(meets).any(|(who, _)| members(&who) == members(&self.who)) {
-            return Err(format!("`{name}` does not meet such a process: members are m1 and on, nodes n1 and on"));
+        let members =
+            |targets: &[Process]| targets.iter().map(|one| matches!(one, Process::Member(_))).collect::<Vec<_>>();
+        let sample = |seed: u64| (self.fault.draw)(&mut Stream::new(seed, "form"), Size::default());
+        if wanted > 0
+            && !(0..SAMPLE_DRAWS).filter_map(sample).any(|(targets, _)| members(&targets) == members(&self.targets))
+        {
+            return Err(format!(
+                "`{name}` does not apply to this type of process: members are m1, m2, …, nodes are n1, n2, …"
+            ));
         }
-        if self.who.iter().enumerate().any(|(at, who)| self.who[..at].contains(who)) {
+        if self.targets.iter().enumerate().any(|(at, process)| self.targets[..at].contains(process)) {
             return Err(format!("`{name}` names one process twice"));
         }
-        if self.amount > most {
-            return Err(format!("`{}` is no amount of `{name}`: at most {most} is", self.amount));
+        if self.amount > amount_max {
+            return Err(format!("the amount {} is too large for `{name}`: use at most {amount_max}", self.amount));
         }
         Ok(self)
     }
 }
 
 impl Fault {
-    /// How many processes it meets in a cluster of this size; `None` where it has nobody to meet.
-    pub(crate) fn meets(&self, size: Size) -> Option<usize> {
-        (self.draw)(&mut Stream::new(0, "form"), size).map(|(who, _)| who.len())
+    /// The number of processes that the fault names, or `None` if it is impossible in a cluster of this size.
+    pub(crate) fn target_count(&self, size: Size) -> Option<usize> {
+        (self.draw)(&mut Stream::new(0, "form"), size).map(|(targets, _)| targets.len())
     }
 }
 
-impl Serialize for Step {
+impl Serialize for PlannedFault {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Step {
+impl<'de> Deserialize<'de> for PlannedFault {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Self::read(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
     }
@@ -187,11 +178,11 @@ mod tests {
             let plan = draw(&mut Stream::new(seed, "whole plan"), Size::default(), &ALL);
             assert!(plan.is_sorted_by_key(|step| step.at));
             for step in plan {
-                assert_eq!(Step::read(&step.to_string()), Ok(step.clone()));
+                assert_eq!(PlannedFault::read(&step.to_string()), Ok(step.clone()));
                 assert!((step.fault.lasts.0..=step.fault.lasts.1).contains(&step.lasts), "{step}");
-                assert!(step.who.iter().all(|who| who.within(Size::default())), "{step}");
+                assert!(step.targets.iter().all(|process| process.within(Size::default())), "{step}");
                 kinds.insert(step.fault.name);
-                assert!(step.who.len() < 2 || step.who[0] != step.who[1], "{step}");
+                assert!(step.targets.len() < 2 || step.targets[0] != step.targets[1], "{step}");
             }
         }
         assert_eq!(kinds.len(), ALL.len(), "{kinds:?}");
@@ -214,7 +205,26 @@ mod tests {
             "at 1s for 2s stop m0",
             "at 99999999999999999999h for 2s stop m1",
         ] {
-            assert!(Step::read(line).is_err(), "{line}");
+            assert!(PlannedFault::read(line).is_err(), "{line}");
         }
+    }
+
+    #[test]
+    fn members_alone_get_every_kind_that_needs_no_node() {
+        let size = Size { nodes: 0, ..Size::default() };
+        let plans: Vec<Plan> = (0..300).map(|seed| draw(&mut Stream::new(seed, "plan"), size, &ALL)).collect();
+        assert!(plans.iter().any(Vec::is_empty), "some seeds have no faults");
+        let mut kinds = BTreeSet::new();
+        for plan in plans {
+            assert!(plan.is_sorted_by_key(|step| step.at));
+            let text = serde_json::to_string(&plan).expect("a plan serializes");
+            assert_eq!(serde_json::from_str::<Plan>(&text).expect("a plan parses"), plan);
+            for step in plan {
+                kinds.insert(step.fault.name);
+                assert!(step.targets.iter().all(|process| process.within(size)), "{step}");
+                assert!(step.targets.len() < 2 || step.targets[0] != step.targets[1], "{step}");
+            }
+        }
+        assert_eq!(kinds.len(), 22, "{kinds:?}");
     }
 }

@@ -1,59 +1,52 @@
-//! How many seeds it takes to find a bug that was planted. It plants and looks; which promise breaks is for the invariants to say.
-use super::run::run;
-use super::scenario::Scenario;
-use super::scenario::file::ScenarioFile;
+//! Injects a bug and searches for the first seed that detects it.
 use crate::evidence::log::Violation;
-use crate::members_only::run::Keep;
-use crate::members_only::sweep::each;
+use crate::run::{Capture, Run, run_scenario};
+use crate::scenario::Scenario;
+use crate::scenario::file::ScenarioFile;
+use crate::sweep::for_each_seed;
 use crate::world::watchdog::fresh;
 use api::injected_bugs::{Bug, inject};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-/// A planted bug that was found.
+/// The first seed that failed, and its first violation.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct Detection {
     pub seed: u64,
     pub violation: Violation,
 }
 
-/// Bugs that are looked for in members alone: every write of the API has a condition, which hides them.
-const OF_MEMBERS: [Bug; 4] =
-    [Bug::AcknowledgesBeforeFlush, Bug::ForgetsVotes, Bug::FoldsTwice, Bug::TrustsUnfinishedCheckpoints];
-
-/// Whether a bug is looked for in members alone.
+/// The scenario in which to search for `bug`. Bugs of the log are searched for without nodes.
 #[must_use]
-pub fn of_members(bug: Bug) -> bool {
-    OF_MEMBERS.contains(&bug)
+pub fn scenario_for(bug: Bug) -> ScenarioFile {
+    let text = match bug {
+        Bug::SkipsSync | Bug::ForgetsVotes | Bug::FoldsTwice | Bug::TrustsUnfinishedCheckpoints | Bug::ReadsLocally => {
+            "nodes 0\nfor 10s"
+        }
+        Bug::AcknowledgesBeforeFlush => include_str!("../../../simulation/scenarios/log-power-loss.txt"),
+        _ => "",
+    };
+    let mut settings = ScenarioFile::read(text).expect("the built-in scenarios are valid");
+    // An unmet expectation does not count as a detection.
+    settings.expect_nothing();
+    settings
 }
 
-/// Runs seeds from `from` on, at most `count`, until one breaks a promise; the first of them. Without a bug there should be none.
+/// Runs at most `count` seeds, starting at `from`, and returns the first that fails.
 #[must_use]
-pub fn find(bug: Option<Bug>, sheet: &ScenarioFile, from: u64, count: u64, threads: usize) -> Option<Found> {
-    let found: Mutex<Option<Found>> = Mutex::new(None);
-    let lock = || found.lock().unwrap_or_else(PoisonError::into_inner);
-    each(from, count, threads, &|seed| {
-        let ended = if bug.is_some_and(of_members) {
-            let scenario = crate::members_only::scenario::Scenario::draw(seed);
-            fresh(seed, move || {
-                inject(bug);
-                crate::members_only::run::run(&scenario, Keep::default()).violations
-            })
-        } else {
-            let scenario = Scenario::drawn(seed, sheet);
-            fresh(seed, move || {
-                inject(bug);
-                run(&scenario, Keep::default()).violations
-            })
-        };
-        let violations = ended.unwrap_or_else(|stuck| vec![Violation::new("sound", stuck.to_string())]);
-        if let Some(violation) = violations.into_iter().next() {
-            let mut best = lock();
-            if best.as_ref().is_none_or(|best| seed < best.seed) {
-                *best = Some(Found { seed, violation });
-            }
-        }
-        lock().is_none()
+pub fn find(bug: Option<Bug>, settings: &ScenarioFile, from: u64, count: u64, threads: usize) -> Option<Detection> {
+    let failures = Mutex::new(BTreeMap::new());
+    for_each_seed(from, count, threads, &|seed| {
+        let scenario = Scenario::drawn(seed, settings);
+        let run = fresh(seed, move || {
+            inject(bug);
+            run_scenario(&scenario, Capture::default())
+        });
+        let violation = run.unwrap_or_else(|stuck| Run::stuck(&stuck)).violations.into_iter().next();
+        let mut failures = failures.lock().unwrap_or_else(PoisonError::into_inner);
+        failures.extend(violation.map(|violation| (seed, violation)));
+        failures.is_empty()
     });
-    let found = lock().clone();
-    found
+    let (seed, violation) = failures.into_inner().unwrap_or_else(PoisonError::into_inner).pop_first()?;
+    Some(Detection { seed, violation })
 }

@@ -1,24 +1,28 @@
-//! The site: members wired by `control::wiring`, agents by `node::agent`, each over twins; started, killed, faulted and calmed. It
-//! holds no property to be checked; it shows what it sees.
+//! Runs members (`control::wiring`) and agents (`node::agent`) on simulated adapters. The harness starts and kills
+//! them, applies faults, and records their states.
 pub(crate) mod addresses;
 pub(crate) mod api_client;
 pub(crate) mod authority;
 pub(crate) mod backup;
 pub(crate) mod convergence;
-pub mod log_endpoint;
+mod fault_target;
+pub(crate) mod log_client;
+pub(crate) mod log_endpoint;
 pub(crate) mod watch_client;
 
-use super::evidence::api_calls::Speech;
-use super::evidence::{Mark, Marked};
-use super::faults::{AGENTS, FaultTarget, MEMBERS_MIN, PLACED};
-use super::harness::addresses::{FOUNDER, SEATS, WATCHED, WATCHERS, api, info, link, name};
-use super::harness::api_client::serve;
+use super::evidence::api_calls::ApiCalls;
+use super::evidence::{ProcessEvent, Transition};
+use super::faults::{AGENTS, FaultTarget, REPLACEMENT_OFFSET};
+use super::harness::addresses::{FOUNDER, MACHINES, api, info, link, name};
+use super::harness::api_client::{ApiClient, serve};
 use super::harness::authority::{CERTIFICATE, KEY};
 use super::harness::backup::Backup;
+use super::harness::log_client::LogClient;
+use super::harness::log_endpoint::LogEndpoints;
 use super::scenario::size::{NODE_CORES, NODE_MEMORY_BYTES};
 use super::scenario::{Scenario, SessionKind};
 use crate::adapters::disk::{Device, Files};
-use crate::adapters::machine::Machine;
+use crate::adapters::machine::{FailureRates, Machine};
 use crate::adapters::network::Network;
 use crate::adapters::pod_network::SimulatedPodNetwork;
 use crate::adapters::quic::{Identities, Quic, Sockets};
@@ -51,34 +55,37 @@ use store::state::State;
 use store::view::View;
 
 const CLUSTER: &str = "simulated";
-/// What starts a process again that has ended by itself waits so long.
-const AGAIN: Duration = Duration::from_secs(1);
-/// An operator waits so long before a node that is not there gets another token, in nanoseconds.
-const LET_IN_EVERY: Nanos = 20_000_000_000;
-/// Where the ports begin that machines choose.
-const PORTS: u16 = 30_000;
-/// How often the member that keeps little looks, and how far another may be behind and still be sent its log.
-const KEEP_EVERY: Duration = Duration::from_secs(2);
-const KEEP_ENTRIES_BEHIND: u64 = 50;
+/// The delay before a failed process is restarted.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// The minimum time between two new join tokens for the agent of a deleted Node.
+const REJOIN_INTERVAL: Nanos = 20_000_000_000;
+/// The first ephemeral port.
+const FIRST_EPHEMERAL_PORT: u16 = 30_000;
+/// For the member with short retention: the interval of the retention task, and how many entries a follower may lag
+/// before it needs a snapshot.
+const RETENTION: (Duration, u64) = (Duration::from_secs(2), 50);
+/// The same for a cluster without nodes, which writes far fewer entries.
+const RETENTION_MEMBERS_ONLY: (Duration, u64) = (Duration::from_millis(300), 5);
 
-/// Cloning it clones the handle.
+/// A shared handle to a simulated cluster.
 #[derive(Clone)]
 pub(crate) struct Harness {
     pub(crate) world: World,
     pub(crate) network: Network,
     pub(crate) addresses: Addresses,
+    pub(crate) log_endpoints: LogEndpoints,
     pub(crate) recorder: Recorder,
-    pub(crate) speech: Speech,
+    pub(crate) api_calls: ApiCalls,
     scenario: Arc<Scenario>,
     authority: Arc<Authority>,
     quic: Arc<Quic>,
     devices: Arc<BTreeMap<Node, Device>>,
-    workers: Arc<BTreeMap<Node, Worker>>,
-    inner: Arc<Mutex<Inner>>,
+    hosts: Arc<BTreeMap<Node, NodeHost>>,
+    inner: Arc<Mutex<HarnessState>>,
 }
 
-/// A worker's machine, which outlives its agent.
-pub(crate) struct Worker {
+/// The state of a node's machine, which outlives its agent.
+pub(crate) struct NodeHost {
     pub(crate) machine: Machine,
     network: SimulatedPodNetwork,
     services: SimulatedServices,
@@ -88,38 +95,38 @@ pub(crate) struct Worker {
 }
 
 #[derive(Default)]
-struct Inner {
-    running: BTreeMap<Node, Running>,
+struct HarnessState {
+    running: BTreeMap<Node, RunningProcess>,
     entered: BTreeSet<Node>,
-    /// Processes that are down because of a fault: nobody starts them before it ends.
+    /// For each process, the number of active faults that keep it down.
     down: BTreeMap<Node, u32>,
     failed: BTreeMap<Node, String>,
     diverged: Vec<String>,
-    marks: Vec<Mark>,
-    /// Every committed record, taken from whoever showed it first: in the end no member may have them all.
-    witnessed: Vec<Record>,
-    /// The member whose machine was lost, and whether another has its place.
+    process_events: Vec<ProcessEvent>,
+    /// Every committed record, from the first member that applied it. At the end, possibly no member retains them all.
+    observed_records: Vec<Record>,
+    /// The member whose machine was lost, and whether it has been replaced.
     lost: Option<(Node, bool)>,
-    /// The one member whose disk may break its word, and what came of that.
-    doubtful: Option<Node>,
+    /// The only member whose disk may corrupt data.
+    corruptible: Option<Node>,
     outcomes: BTreeMap<&'static str, u64>,
     /// When agents whose Node was deleted got a new token.
-    let_in: BTreeMap<Node, Nanos>,
-    /// Who led last, as far as was seen, and in which term.
+    rejoined_at: BTreeMap<Node, Nanos>,
+    /// For each member, the term in which it was leading when last observed.
     led: BTreeMap<Node, Option<u64>>,
 }
 
-struct Running {
+struct RunningProcess {
     life: u32,
-    /// Absent while it boots; always for an agent.
+    /// `None` for an agent, and for a member that is starting.
     member: Option<Member>,
 }
 
 impl Harness {
-    /// A site with empty disks and machines, nothing running.
+    /// Creates the disks and machines. Starts no process.
     pub(crate) fn new(world: &World, scenario: &Scenario) -> Self {
         let network = Network::new(world, scenario.network_micros * 1_000);
-        let (mut devices, mut workers) = (BTreeMap::new(), BTreeMap::new());
+        let (mut devices, mut hosts) = (BTreeMap::new(), BTreeMap::new());
         let mut clocks = scenario.clocks.iter().copied();
         let mut set_clock = |nodes: &[Node]| {
             let (drift, wall) = clocks.next().unwrap_or_default();
@@ -132,22 +139,27 @@ impl Harness {
         }
         for node in (1..=scenario.size.members).map(Node) {
             set_clock(&[node]);
-            for node in [node, Node(node.0 + PLACED)] {
+            if scenario.size.members_only() {
+                // Monotonic clocks of different machines have unrelated origins.
+                let offset = world.stream(&format!("clock {}", node.0)).below(1 << 50);
+                world.set_clock(node, |clock| clock.offset = offset);
+            }
+            for node in [node, Node(node.0 + REPLACEMENT_OFFSET)] {
                 devices.insert(node, Device::new(world, node, scenario.disk_micros * 1_000));
             }
         }
         for number in 1..=scenario.size.nodes {
-            let (agent, seat) = (Node(AGENTS + number), Node(SEATS + number));
-            set_clock(&[agent, seat]);
-            let worker = Worker {
-                machine: Machine::new(world, seat, scenario.temper),
+            let (agent, machine) = (Node(AGENTS + number), Node(MACHINES + number));
+            set_clock(&[agent, machine]);
+            let host = NodeHost {
+                machine: Machine::new(world, machine, scenario.failure_rates),
                 network: SimulatedPodNetwork::default(),
                 services: SimulatedServices::default(),
                 routes: Applied::default(),
                 names: Applied::default(),
                 volumes: SimulatedVolumes::default(),
             };
-            workers.insert(agent, worker);
+            hosts.insert(agent, host);
         }
         if let (Some(backup), Some(device)) = (&scenario.from, devices.get(&FOUNDER)) {
             device.hold(backup.files());
@@ -158,105 +170,123 @@ impl Harness {
             world: world.clone(),
             quic: Arc::new(quic),
             addresses: Addresses::new(world, &network),
+            log_endpoints: LogEndpoints::new(world, &network),
             network,
             recorder: Recorder::default(),
-            speech: Speech::default(),
+            api_calls: ApiCalls::default(),
             scenario: Arc::new(scenario.clone()),
             authority,
             devices: Arc::new(devices),
-            workers: Arc::new(workers),
+            hosts: Arc::new(hosts),
             inner: Arc::default(),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, HarnessState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn everybody(&self) -> Vec<Node> {
-        self.members().into_iter().chain(self.workers.keys().copied()).collect()
+    fn processes(&self) -> Vec<Node> {
+        self.members().into_iter().chain(self.hosts.keys().copied()).collect()
     }
 
-    /// Whether this member's machine is in use: it is not lost, and not a spare one.
-    fn stands(&self, node: Node) -> bool {
+    /// Whether this member's machine is in use: neither lost nor spare.
+    fn is_in_use(&self, node: Node) -> bool {
         match self.lock().lost {
             Some((lost, _)) if lost == node => false,
-            Some((lost, true)) if lost.0 + PLACED == node.0 => true,
+            Some((lost, true)) if lost.0 + REPLACEMENT_OFFSET == node.0 => true,
             _ => node.0 <= self.scenario.size.members,
         }
     }
 
-    /// Whether a member has another's place: it began with a snapshot, and knows nothing of what was before.
+    /// Whether a member was replaced. The replacement may have started from a snapshot, without earlier history.
     pub(crate) fn replaced(&self) -> bool {
-        self.lock().lost.is_some_and(|(_, placed)| placed)
+        self.lock().lost.is_some_and(|(_, replaced)| replaced)
     }
 
-    /// Where the members serve the API.
+    /// The API addresses of the initial members.
     pub(crate) fn apis(&self) -> Vec<String> {
         (1..=self.scenario.size.members).map(|number| api(Node(number)).to_string()).collect()
     }
 
+    /// Creates an API client that runs on `node`.
+    pub(crate) fn api_client(&self, node: Node) -> ApiClient {
+        ApiClient::new(&self.addresses, node, &self.apis(), &self.api_calls)
+    }
+
+    /// Creates a log client that runs on `node`.
+    pub(crate) fn log_client(&self, node: Node) -> LogClient {
+        LogClient::new(node, &self.world, &self.log_endpoints, &self.recorder)
+    }
+
+    /// Sets how often runtime calls fail and containers crash, on all machines.
+    pub(crate) fn set_failure_rates(&self, rates: FailureRates) {
+        self.hosts.values().for_each(|host| host.machine.set_temper(rates));
+    }
+
     /// The machines, by the name of their node.
     pub(crate) fn machines(&self) -> BTreeMap<String, Machine> {
-        self.workers.iter().map(|(node, worker)| (self.worker(*node), worker.machine.clone())).collect()
+        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.machine.clone())).collect()
     }
 
-    /// What is to be reachable on each machine, by the name of its node.
+    /// The Service rules of each machine, by node name.
     pub(crate) fn services(&self) -> BTreeMap<String, SimulatedServices> {
-        self.workers.iter().map(|(node, worker)| (self.worker(*node), worker.services.clone())).collect()
+        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.services.clone())).collect()
     }
 
-    /// Where each machine sends packets for the pods of others, by the name of its node.
+    /// The pod routes of each machine, by node name.
     pub(crate) fn routes(&self) -> BTreeMap<String, Option<Reach>> {
-        self.workers.iter().map(|(node, worker)| (self.worker(*node), worker.routes.last())).collect()
+        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.routes.last())).collect()
     }
 
-    /// What each machine makes names of, by the name of its node.
+    /// The DNS data of each machine, by node name.
     pub(crate) fn names(&self) -> BTreeMap<String, Option<Known>> {
-        self.workers.iter().map(|(node, worker)| (self.worker(*node), worker.names.last())).collect()
+        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.names.last())).collect()
     }
 
-    /// What the cluster calls the worker whose agent is on `node`.
-    fn worker(&self, node: Node) -> String {
+    /// The name of the agent's Node.
+    fn node_name(&self, node: Node) -> String {
         self.scenario.node(node.0 - AGENTS)
     }
 
-    /// The state before the first entry of any log, and the index of that entry.
-    pub(crate) fn begun(&self) -> State {
-        self.scenario.from.as_ref().map(|backup| backup.begun().clone()).unwrap_or_default()
+    /// The state before the first log entry.
+    pub(crate) fn initial_state(&self) -> State {
+        self.scenario.from.as_ref().map(|backup| backup.initial_state().clone()).unwrap_or_default()
     }
 
-    fn first(&self) -> u64 {
-        match self.scenario.from.as_ref().map(|backup| backup.begun().view().index()) {
+    fn first_index(&self) -> u64 {
+        match self.scenario.from.as_ref().map(|backup| backup.initial_state().view().index()) {
             Some(index) if index > 0 => index + 1,
             _ => 0,
         }
     }
 
-    /// What need not come to rest, by uid.
-    pub(crate) fn spared(&self) -> &BTreeSet<Uid> {
+    /// The objects that need not converge.
+    pub(crate) fn exempt(&self) -> &BTreeSet<Uid> {
         static NOTHING: BTreeSet<Uid> = BTreeSet::new();
-        self.scenario.from.as_ref().map_or(&NOTHING, Backup::restless)
+        self.scenario.from.as_ref().map_or(&NOTHING, Backup::unconverged)
     }
 
-    /// What is on the members' disks, by the names of the members.
+    /// The files of each member, by member name.
     pub(crate) fn disks(&self) -> BTreeMap<String, Files> {
         self.members().into_iter().map(|node| (name(node), self.devices[&node].files())).collect()
     }
 
-    async fn boot(&self, node: Node, life: u32) {
+    async fn start_member(&self, node: Node, life: u32) {
         let disk = self.devices[&node].open();
         let options =
             store::log::Options { segment_bytes: self.scenario.segment_bytes, ..store::log::Options::default() };
         let log = match Log::open(disk.clone(), options) {
             Ok(log) => log,
-            Err(why) if why.lost() => return self.spoiled(node, life, "damage found at a start", why.to_string()),
-            Err(why) => return self.fail(node, life, why.to_string()),
+            Err(error) if error.lost() => {
+                return self.handle_damage(node, life, "damage found at a start", error.to_string());
+            }
+            Err(error) => return self.restart_later(node, life, error.to_string()),
         };
         rt::sleep(disk.simulated_latency()).await;
         if self.devices[&node].forgot() {
-            let why = "its disk has forgotten what it promised, and it does not know";
-            return self.spoiled(node, life, "promises forgotten unnoticed", why.into());
+            let error = "the disk lost synced data, and the member cannot detect it";
+            return self.handle_damage(node, life, "promises forgotten unnoticed", error.into());
         }
         let (id, name) = (u64::from(node.0), name(node));
         let members = self.members().into_iter().map(link).collect();
@@ -266,16 +296,16 @@ impl Harness {
             id,
             founder: node == FOUNDER,
             members,
-            replaces: node.0.checked_sub(PLACED).filter(|id| *id > 0).map(u64::from),
+            replaces: node.0.checked_sub(REPLACEMENT_OFFSET).filter(|id| *id > 0).map(u64::from),
             removed: false,
             entered: self.lock().entered.contains(&node),
         };
         let peer = Peer::Member(name.clone());
         let sessions = match self.sessions(node, &peer, &link(node)) {
             Ok(sessions) => sessions,
-            Err(why) => return self.fail(node, life, why.to_string()),
+            Err(error) => return self.restart_later(node, life, error.to_string()),
         };
-        let given = MemberParts {
+        let parts = MemberParts {
             info: info(node),
             identity,
             authority: Some(self.authority.clone()),
@@ -287,14 +317,19 @@ impl Harness {
             audit: None,
             others: Vec::new(),
         };
-        let mut wired = match wire(given).await {
+        let mut wired = match wire(parts).await {
             Ok(wired) => wired,
-            Err(ControlError::Lost(why)) => return self.spoiled(node, life, "damage found at a start", why),
-            Err(why) => return self.fail(node, life, why.to_string()),
+            Err(ControlError::Lost(error)) => return self.handle_damage(node, life, "damage found at a start", error),
+            Err(error) => return self.restart_later(node, life, error.to_string()),
         };
-        let edge = Endpoint::new(&self.addresses, node, peer, Some(&api(node).to_string()));
-        rt::spawn("api", serve(edge, wired.api.clone()));
-        wired.begin(api(node));
+        if self.scenario.uses_log_endpoints() {
+            self.log_endpoints.open(node, wired.member.clone());
+        }
+        if !self.scenario.size.members_only() {
+            let endpoint = Endpoint::new(&self.addresses, node, peer, Some(&api(node).to_string()));
+            rt::spawn("api", serve(endpoint, wired.api.clone()));
+            wired.begin(api(node));
+        }
         let mut inner = self.lock();
         inner.entered.insert(node);
         if let Some(running) = inner.running.get_mut(&node).filter(|running| running.life == life) {
@@ -302,149 +337,154 @@ impl Harness {
         }
     }
 
-    /// What the process that runs on `node` now has for sessions; a member is dialled at `address`.
+    /// Creates the session endpoint of a process. A member listens on `address`.
     fn sessions(&self, node: Node, peer: &Peer, address: &str) -> Result<Arc<dyn Sessions>, LinkError> {
         let served = matches!(peer, Peer::Member(_)).then_some(address);
-        Ok(match self.scenario.carrier {
-            SessionKind::Twin => Arc::new(Endpoint::new(&self.addresses, node, peer.clone(), served)),
+        Ok(match self.scenario.sessions {
+            SessionKind::Simulated => Arc::new(Endpoint::new(&self.addresses, node, peer.clone(), served)),
             SessionKind::Quic => {
-                let wrong = |why: std::net::AddrParseError| LinkError::Address {
+                let wrong = |error: std::net::AddrParseError| LinkError::Address {
                     address: address.into(),
-                    why: why.to_string(),
+                    why: error.to_string(),
                 };
                 Arc::new(self.quic.endpoint(node, peer, address.parse().map_err(wrong)?)?)
             }
         })
     }
 
-    /// The last member keeps little where the scenario says so; the others keep everything, and so can be compared with.
+    /// Only the last member gets the scenario's retention limit, so that the logs of the others can be compared.
     fn tuning(&self, node: Node) -> Tuning {
         let (ring_events, checkpoint_entries) = (self.scenario.ring_events, self.scenario.checkpoint_entries);
-        let itself = Tuning { ring_events, checkpoint_entries, ..Tuning::default() };
+        let tuning = Tuning { ring_events, checkpoint_entries, ..Tuning::default() };
         match self.scenario.keep_bytes {
             Some(bytes) if node.0 == self.scenario.size.members && node.0 > 1 => {
-                let keep = RetentionPolicy { age: None, bytes: Some(bytes), every: KEEP_EVERY };
-                Tuning { keep, entries_behind: KEEP_ENTRIES_BEHIND, ..itself }
+                let (every, entries_behind) =
+                    if self.scenario.size.members_only() { RETENTION_MEMBERS_ONLY } else { RETENTION };
+                let keep = RetentionPolicy { age: None, bytes: Some(bytes), every };
+                Tuning { keep, entries_behind, ..tuning }
             }
-            _ => itself,
+            _ => tuning,
         }
     }
 
-    /// An agent, until it is killed.
-    async fn work(&self, node: Node) {
-        let worker = &self.workers[&node];
-        worker.network.begin();
-        let network = Arc::new(worker.network.clone());
+    /// Runs an agent until it is killed.
+    async fn run_agent(&self, node: Node) {
+        let host = &self.hosts[&node];
+        host.network.begin();
+        let network = Arc::new(host.network.clone());
         let number = node.0 - AGENTS;
         let ip = format!("10.0.{}.{}", 1 + number / 250, 1 + number % 250);
-        // A port that the machine chooses, another in each life.
-        let port = PORTS + u16::try_from(self.world.life(node) % u32::from(PORTS)).unwrap_or_default();
-        let (peer, address) = (Peer::Node(self.worker(node)), format!("{ip}:{port}"));
-        let sessions = self.sessions(node, &peer, &address).expect("an agent's name and address are good");
-        let seat = self.scenario.from.as_ref().and_then(|backup| backup.seat(number));
-        let (cores, memory_bytes) =
-            seat.map_or((NODE_CORES, NODE_MEMORY_BYTES), |seat| (seat.cores, seat.memory_bytes));
+        // An ephemeral port, which changes with each restart.
+        let port = FIRST_EPHEMERAL_PORT
+            + u16::try_from(self.world.life(node) % u32::from(FIRST_EPHEMERAL_PORT)).unwrap_or_default();
+        let (peer, address) = (Peer::Node(self.node_name(node)), format!("{ip}:{port}"));
+        let sessions = self.sessions(node, &peer, &address).expect("an agent's name and address are valid");
+        let backup_node = self.scenario.from.as_ref().and_then(|backup| backup.backup_node(number));
+        let (cores, memory_bytes) = backup_node
+            .map_or((NODE_CORES, NODE_MEMORY_BYTES), |backup_node| (backup_node.cores, backup_node.memory_bytes));
         let machine = node::agent::machine::Machine {
             cores,
             memory_bytes,
             disk_bytes: 64 << 30,
             kernel: "simulated".into(),
             system: "simulated".into(),
-            machine_id: format!("machine-{number}.{}", worker.machine.installs()),
-            boot_id: format!("boot-{}", worker.machine.boots()),
-            // A machine that takes another's place has another address.
-            ip: format!("10.{}.{}.{}", worker.machine.installs() % 90, 1 + number / 250, 1 + number % 250),
+            machine_id: format!("machine-{number}.{}", host.machine.installs()),
+            boot_id: format!("boot-{}", host.machine.boots()),
+            // A reinstalled machine has a new address.
+            ip: format!("10.{}.{}.{}", host.machine.installs() % 90, 1 + number / 250, 1 + number % 250),
             ..node::agent::machine::Machine::default()
         };
-        let given = node::agent::AgentParts {
-            node: self.worker(node),
+        let parts = node::agent::AgentParts {
+            node: self.node_name(node),
             members: self.devices.keys().map(|node| link(*node)).collect(),
             sessions,
             machine,
-            runtime: Arc::new(SimulatedRuntime::new(&worker.machine, network.clone())),
+            runtime: Arc::new(SimulatedRuntime::new(&host.machine, network.clone())),
             network: Some(network),
-            services: Arc::new(worker.services.clone()),
-            routes: Arc::new(worker.routes.clone()),
-            names: Arc::new(worker.names.clone()),
-            volumes: Arc::new(worker.volumes.with_faults(worker.machine.faults())),
-            meter: Arc::new(worker.machine.faults()),
+            services: Arc::new(host.services.clone()),
+            routes: Arc::new(host.routes.clone()),
+            names: Arc::new(host.names.clone()),
+            volumes: Arc::new(host.volumes.with_faults(host.machine.faults())),
+            meter: Arc::new(host.machine.faults()),
             logs: "logs".into(),
         };
-        node::agent::Agent::new(given).run().await;
+        node::agent::Agent::new(parts).run().await;
     }
 
-    /// A process that cannot go on ends, and is started again, as a service manager does.
-    fn fail(&self, node: Node, life: u32, why: String) {
-        tracing::warn!(node = node.0, why, "a member did not start");
-        self.lock().failed.insert(node, why);
-        let site = self.clone();
+    /// Restarts a failed process after a delay, as a service manager does.
+    fn restart_later(&self, node: Node, life: u32, error: String) {
+        tracing::warn!(node = node.0, error, "member failed to start, will retry");
+        self.lock().failed.insert(node, error);
+        let harness = self.clone();
         self.world.spawn_on(Node::default(), "again", async move {
-            rt::sleep(AGAIN).await;
-            if site.world.life(node) == life {
-                site.end(node, false);
-                site.start(node);
+            rt::sleep(RESTART_DELAY).await;
+            if harness.world.life(node) == life {
+                harness.kill(node, false);
+                harness.start(node);
             }
         });
     }
 
-    /// A member whose log is not what it was. Where a fault did that, an operator puts another in its place; else it is as any that fails.
-    fn spoiled(&self, node: Node, life: u32, what: &'static str, why: String) {
+    /// Replaces a member whose log a fault has damaged. Any other damage counts as a failed start.
+    fn handle_damage(&self, node: Node, life: u32, what: &'static str, error: String) {
         let expected = {
             let mut inner = self.lock();
-            let expected = inner.doubtful == Some(node) && inner.lost.is_none();
+            let expected = inner.corruptible == Some(node) && inner.lost.is_none();
             *inner.outcomes.entry(what).or_insert(0) += u64::from(expected);
             expected
         };
         if !expected {
-            return self.fail(node, life, why);
+            return self.restart_later(node, life, error);
         }
-        tracing::warn!(node = node.0, why, "a member is to be replaced");
-        let site = self.clone();
+        tracing::warn!(node = node.0, error, "member's log is damaged, replacing the member");
+        let harness = self.clone();
         self.world.spawn_on(Node::default(), "replace", async move {
-            site.lose(node);
-            rt::sleep(AGAIN).await;
-            site.place(node);
+            harness.lose(node);
+            rt::sleep(RESTART_DELAY).await;
+            harness.replace(node);
         });
     }
 
-    /// What an operator does who looks after the cluster: nodes that were deleted get a new token. The member whose disk is in doubt is
-    /// started again if it serves nothing any more, or replaced if it says that its log is damaged.
-    pub(crate) fn tend(&self) {
-        self.let_in_again();
-        let doubtful = {
+    /// Acts as the operator. Agents of deleted Nodes join again. The member with the faulty disk is replaced if it
+    /// reports a damaged log, and restarted if it is otherwise unhealthy.
+    pub(crate) fn restart_failed(&self) {
+        self.rejoin_deleted_nodes();
+        let corruptible = {
             let inner = self.lock();
-            inner.doubtful.filter(|_| inner.lost.is_none())
+            inner.corruptible.filter(|_| inner.lost.is_none())
         };
-        let Some(node) = doubtful else { return };
+        let Some(node) = corruptible else { return };
         match self.member(node).map(|member| member.status().health) {
-            Some(Health::Damaged(why)) => {
-                self.spoiled(node, self.world.life(node), "damage found while running", why);
+            Some(Health::Damaged(error)) => {
+                self.handle_damage(node, self.world.life(node), "damage found while running", error);
             }
             Some(Health::Healthy) | None => {}
             Some(_) => self.revive(node),
         }
     }
 
-    /// Agents whose Node was deleted are started again with a new token; only then do they make it anew.
-    fn let_in_again(&self) {
+    /// Restarts the agents of deleted Nodes, as if with a new join token. Only then do they register again.
+    fn rejoin_deleted_nodes(&self) {
         let Some(view) = self.view() else { return };
         let now = self.world.time();
-        for agent in self.workers.keys().filter(|agent| view.get("nodes", "", &self.worker(**agent)).is_none()) {
+        for agent in self.hosts.keys().filter(|agent| view.get("nodes", "", &self.node_name(**agent)).is_none()) {
             let mut inner = self.lock();
-            let soon = inner.let_in.get(agent).is_some_and(|at| now < at + LET_IN_EVERY);
+            let soon = inner.rejoined_at.get(agent).is_some_and(|at| now < at + REJOIN_INTERVAL);
             if soon || !inner.running.contains_key(agent) {
                 continue;
             }
-            inner.let_in.insert(*agent, now);
+            inner.rejoined_at.insert(*agent, now);
             drop(inner);
-            self.end(*agent, false);
+            self.kill(*agent, false);
             self.start(*agent);
         }
     }
 
-    /// What came of broken disks.
-    pub(crate) fn outcomes(&self) -> BTreeMap<&'static str, u64> {
-        self.lock().outcomes.clone()
+    /// Coverage counters of disk faults.
+    pub(crate) fn disk_counters(&self) -> BTreeMap<&'static str, u64> {
+        let mut counters = self.lock().outcomes.clone();
+        counters.insert("bytes lost with the power", self.devices.values().map(Device::lost).sum());
+        counters
     }
 
     /// The member on `node`, if it runs.
@@ -454,35 +494,33 @@ impl Harness {
         inner.running.get(&node).filter(|running| running.life == life)?.member.clone()
     }
 
-    /// The member that leads.
     pub(crate) fn leader(&self) -> Option<Member> {
         self.devices.keys().filter_map(|node| self.member(*node)).find(|member| member.leading().is_some())
     }
 
-    /// The newest state that a leader shows.
+    /// The leader's current view.
     pub(crate) fn view(&self) -> Option<Arc<View>> {
         Some(self.leader()?.view())
     }
 
-    /// Ends the process on `node`: with its power, or only the process.
-    fn end(&self, node: Node, power: bool) {
+    /// Kills the process, with a power loss if `power` is set.
+    fn kill(&self, node: Node, power: bool) {
         if let Some(device) = self.devices.get(&node) {
             if power { device.lose_power() } else { device.stop() }
         }
-        let gone = self.lock().running.remove(&node);
-        if gone.is_some() {
-            self.mark(node, Marked::Down);
+        let process = self.lock().running.remove(&node);
+        if process.is_some() {
+            self.record_event(node, Transition::Down);
         }
         self.world.kill(node);
-        drop(gone);
+        drop(process);
     }
 
-    /// Ends all faults and starts what does not run; nothing on the machines fails any more.
+    /// Ends all faults, disables random runtime failures, and starts all stopped processes.
     pub(crate) fn heal(&self) {
-        // Who was lost is replaced sooner or later.
         let lost = self.lock().lost;
         if let Some((lost, false)) = lost {
-            self.place(lost);
+            self.replace(lost);
         }
         self.network.heal();
         self.network.set_mean(self.scenario.network_micros * 1_000);
@@ -493,58 +531,59 @@ impl Harness {
             device.set_room(None);
             device.stray(false);
         }
-        for worker in self.workers.values() {
-            worker.machine.set_temper(self.scenario.temper.calm());
-            worker.volumes.set_broken(false);
-            worker.network.set_broken(false);
+        self.set_failure_rates(self.scenario.failure_rates.calm());
+        for host in self.hosts.values() {
+            host.volumes.set_broken(false);
+            host.network.set_broken(false);
         }
-        for node in self.everybody() {
+        for node in self.processes() {
             self.world.douse(node);
             self.world.resume(node);
             self.revive(node);
         }
     }
 
-    /// Records what the member on `node` shows now.
+    /// Records the member's current state, role and newly committed records.
     pub(crate) fn observe(&self, node: Node) {
         let Some(member) = self.member(node) else { return };
         let view = member.view();
         let (index, revision, hash) = (view.index(), view.revision(), view.hash());
         let (time, life) = (self.world.time(), self.world.life(node));
-        self.recorder.with(|history| history.sight(ObservedState { time, member: node, life, index, revision, hash }));
+        self.recorder
+            .with(|history| history.observe(ObservedState { time, member: node, life, index, revision, hash }));
         let leads = member.leading();
         let (next, led) = {
             let mut inner = self.lock();
             (
-                inner.witnessed.last().map_or_else(|| self.first(), |last| last.index + 1),
+                inner.observed_records.last().map_or_else(|| self.first_index(), |last| last.index + 1),
                 inner.led.insert(node, leads).unwrap_or_default(),
             )
         };
         if next <= index {
             let records = between(&member, next, index);
-            self.lock().witnessed.extend(records);
+            self.lock().observed_records.extend(records);
         }
         if led != leads {
-            self.mark(node, leads.map_or(Marked::Follows, Marked::Leads));
+            self.record_event(node, leads.map_or(Transition::Follows, Transition::Leads));
         }
     }
 
-    /// Notes what becomes of a process, for whoever draws the run.
-    pub(crate) fn mark(&self, node: Node, what: Marked) {
-        let mark = Mark { time: self.world.time(), who: name(node), what };
-        self.lock().marks.push(mark);
+    /// Records an event for the timeline.
+    pub(crate) fn record_event(&self, node: Node, what: Transition) {
+        let mark = ProcessEvent { time: self.world.time(), process: name(node), what };
+        self.lock().process_events.push(mark);
     }
 
-    pub(crate) fn marks(&self) -> Vec<Mark> {
-        self.lock().marks.clone()
+    pub(crate) fn process_events(&self) -> Vec<ProcessEvent> {
+        self.lock().process_events.clone()
     }
 
-    /// Notes members that say that they differ from the others.
-    pub(crate) fn inquire(&self) {
+    /// Records the members that report a state hash mismatch.
+    pub(crate) fn record_divergence(&self) {
         for node in self.members() {
             let health = self.member(node).map(|member| member.status().health);
-            if let Some(Health::Diverged { index, reason: why } | Health::Disputed { index, reason: why }) = health {
-                self.lock().diverged.push(format!("member {} at index {index}: {why}", node.0));
+            if let Some(Health::Diverged { index, reason } | Health::Disputed { index, reason }) = health {
+                self.lock().diverged.push(format!("member {} at index {index}: {reason}", node.0));
             }
         }
     }
@@ -553,186 +592,38 @@ impl Harness {
         self.lock().diverged.clone()
     }
 
-    /// How all members are.
-    pub(crate) fn afterwards(&self) -> Vec<FinalState> {
+    /// The state and health of each member.
+    pub(crate) fn final_states(&self) -> Vec<FinalState> {
         let one = |node: Node| {
             let member = self.member(node);
             let view = member.as_ref().map(Member::view).unwrap_or_default();
-            let illness = match member.map(|member| member.status().health) {
+            let unhealthy_reason = match member.map(|member| member.status().health) {
                 Some(Health::Healthy) => None,
                 Some(other) => Some(format!("{other:?}")),
-                None => Some(self.lock().failed.get(&node).cloned().unwrap_or_else(|| "it does not run".into())),
+                None => {
+                    Some(self.lock().failed.get(&node).cloned().unwrap_or_else(|| "the process is not running".into()))
+                }
             };
             let (index, revision, hash) = (view.index(), view.revision().0, view.hash());
-            FinalState { member: node, index, revision, hash, illness }
+            FinalState { member: node, index, revision, hash, unhealthy_reason }
         };
         self.members().into_iter().map(one).collect()
     }
 
     /// Whether all members serve the same state.
     pub(crate) fn equal(&self) -> bool {
-        let states = self.afterwards();
+        let states = self.final_states();
         states.windows(2).all(|pair| (pair[0].index, pair[0].hash) == (pair[1].index, pair[1].hash))
-            && states.iter().all(|after| after.illness.is_none())
+            && states.iter().all(|after| after.unhealthy_reason.is_none())
     }
 
-    /// What each member that runs has committed in its log, and at the end, as of nobody, what was seen of all.
+    /// Returns the committed log of each running member, then all observed records as the log of member 0.
     pub(crate) fn logs(&self) -> Vec<MemberLog> {
-        let log = |node: Node| Some(MemberLog { member: node, records: committed(&self.member(node)?, self.first()) });
-        let witnessed = MemberLog { member: Node::default(), records: std::mem::take(&mut self.lock().witnessed) };
-        // Last: of equally long ones it counts.
-        self.members().into_iter().filter_map(log).chain([witnessed]).collect()
-    }
-}
-
-impl FaultTarget for Harness {
-    fn world(&self) -> &World {
-        &self.world
-    }
-
-    fn network(&self) -> &Network {
-        &self.network
-    }
-
-    fn members(&self) -> Vec<Node> {
-        self.devices.keys().copied().filter(|node| self.stands(*node)).collect()
-    }
-
-    fn lose(&self, member: Node) {
-        {
-            let mut inner = self.lock();
-            // One a run, and where a disk is in doubt it is that one.
-            if inner.lost.is_some() || inner.doubtful.is_some_and(|doubtful| doubtful != member) {
-                return;
-            }
-            inner.lost = Some((member, false));
-        }
-        self.end(member, true);
-    }
-
-    fn place(&self, member: Node) {
-        let placed = {
-            let mut inner = self.lock();
-            let now = inner.lost == Some((member, false));
-            inner.lost = if now { Some((member, true)) } else { inner.lost };
-            now
-        };
-        if placed {
-            self.start(Node(member.0 + PLACED));
-        }
-    }
-
-    fn doubt(&self, member: Node) -> bool {
-        let mut inner = self.lock();
-        let may = inner.lost.is_none() && self.scenario.size.members >= MEMBERS_MIN;
-        may && *inner.doubtful.get_or_insert(member) == member
-    }
-
-    fn down(&self, node: Node, power: bool) {
-        *self.lock().down.entry(node).or_insert(0) += 1;
-        self.end(node, power);
-    }
-
-    fn up(&self, node: Node) {
-        if let Some(count) = self.lock().down.get_mut(&node) {
-            *count = count.saturating_sub(1);
-        }
-        self.start(node);
-    }
-
-    fn start(&self, node: Node) {
-        if self.devices.contains_key(&node) && !self.stands(node) {
-            return;
-        }
-        let life = self.world.life(node);
-        {
-            let mut inner = self.lock();
-            let runs = inner.running.get(&node).is_some_and(|running| running.life == life);
-            if runs || inner.down.get(&node).is_some_and(|count| *count > 0) {
-                return;
-            }
-            inner.failed.remove(&node);
-            inner.running.insert(node, Running { life, member: None });
-        }
-        self.mark(node, Marked::Up);
-        let site = self.clone();
-        if self.devices.contains_key(&node) {
-            self.world.spawn_on(node, "boot", async move { site.boot(node, life).await });
-        } else {
-            self.world.spawn_on(node, "agent", async move { site.work(node).await });
-        }
-    }
-
-    fn device(&self, node: Node) -> Option<&Device> {
-        self.devices.get(&node)
-    }
-
-    fn reboot(&self, agent: Node) {
-        if let Some(worker) = self.workers.get(&agent) {
-            worker.machine.reboot();
-        }
-    }
-
-    fn migrate(&self, agent: Node) {
-        self.quic.sockets.migrate(agent);
-    }
-
-    fn delay(&self, times: u64) {
-        self.network.set_mean(self.scenario.network_micros * 1_000 * times);
-    }
-
-    fn jump(&self, node: Node, millis: i64) {
-        let seat = (node.0 > AGENTS).then(|| Node(node.0 - AGENTS + SEATS));
-        for node in [Some(node), seat].into_iter().flatten() {
-            self.world.set_clock(node, |clock| clock.wall_offset_millis += millis);
-        }
-    }
-
-    fn reinstall(&self, agent: Node) {
-        if let Some(worker) = self.workers.get(&agent) {
-            worker.machine.reinstall();
-            worker.network.reinstall();
-            worker.services.reinstall();
-            worker.routes.reinstall();
-            worker.names.reinstall();
-            worker.volumes.reinstall();
-        }
-    }
-
-    fn break_volumes(&self, agent: Node, broken: bool) {
-        if let Some(worker) = self.workers.get(&agent) {
-            worker.volumes.set_broken(broken);
-        }
-    }
-
-    fn break_network(&self, agent: Node, broken: bool) {
-        if let Some(worker) = self.workers.get(&agent) {
-            worker.network.set_broken(broken);
-        }
-    }
-
-    fn die_after(&self, node: Node, polls: u64) {
-        let site = self.clone();
-        self.world.light(node, polls, move || site.end(node, false));
-    }
-
-    fn watchers(&self) -> Vec<Node> {
-        (WATCHERS + 1..).map(Node).take(WATCHED.len()).collect()
-    }
-
-    fn ways(&self, between: &dyn Fn(Node, Node) -> bool, change: fn(&Network, Node, Node)) {
-        let all: Vec<Node> = self.devices.keys().chain(self.workers.keys()).copied().collect();
-        for one in &all {
-            for other in all.iter().filter(|other| *other != one && between(*one, **other)) {
-                change(&self.network, *one, *other);
-            }
-        }
-    }
-
-    fn revive(&self, node: Node) {
-        if self.member(node).is_some_and(|member| member.status().health != Health::Healthy) {
-            self.end(node, false);
-        }
-        self.start(node);
+        let log =
+            |node: Node| Some(MemberLog { member: node, records: committed(&self.member(node)?, self.first_index()) });
+        let observed_records =
+            MemberLog { member: Node::default(), records: std::mem::take(&mut self.lock().observed_records) };
+        // It comes last because `max_by_key` picks the last of equally long logs.
+        self.members().into_iter().filter_map(log).chain([observed_records]).collect()
     }
 }

@@ -1,32 +1,31 @@
-//! What must hold of every run of a whole cluster, a property a file, each with its source and with a test that breaks it on purpose. An
-//! invariant reads evidence and names what it found; it repairs nothing and excuses nothing.
+//! The properties that every run must have. Each is a file with a check, its source, and a test that violates it.
 pub mod api_linearizable;
 mod api_watch;
 mod authorization;
-pub mod availability;
-pub mod command_applied_once;
+mod availability;
+mod command_applied_once;
 mod container_runs_once;
 mod convergence;
 mod decisions_reproducible;
 mod disruption_budget;
 mod dry_run;
-pub mod durability;
+mod durability;
 mod field_ownership;
 mod garbage_collection;
 mod job_counts;
 #[cfg(test)]
-pub(crate) mod log_example;
-pub mod log_linearizable;
-pub mod log_matching;
-pub mod log_watch;
+mod log_example;
+mod log_linearizable;
+mod log_matching;
+mod log_watch;
 mod no_lost_update;
-pub mod no_panic_no_livelock;
+mod no_panic_no_livelock;
 mod node_capacity;
 mod pod_bound_once;
 mod resource_quota;
-pub mod revision_monotonic;
+mod revision_monotonic;
 mod rollout_surge;
-pub mod state_machine_safety;
+mod state_machine_safety;
 mod stateful_set_identity;
 mod stateful_set_order;
 mod unique_identity;
@@ -36,88 +35,165 @@ mod api_example;
 
 use super::evidence::Evidence;
 use crate::evidence::log::Violation;
-use crate::members_only::invariants::members;
 
-/// A property: what it found if it did not hold.
-pub type Invariant = fn(&Evidence) -> Result<(), String>;
-
-/// All of them beside those of the members alone.
-pub const ALL: [(&str, Invariant); 19] = [
-    ("bound once", pod_bound_once::check),
-    ("fits", node_capacity::check),
-    ("surge", rollout_surge::check),
-    ("unique", unique_identity::check),
-    ("owned", garbage_collection::check),
-    ("watched", api_watch::check),
-    ("runs once", container_runs_once::check),
-    ("counted", no_lost_update::check),
-    ("answered", api_linearizable::check),
-    ("decided", decisions_reproducible::check),
-    ("rest", convergence::check),
-    ("worked", job_counts::check),
-    ("one of a name", stateful_set_identity::check),
-    ("in order", stateful_set_order::check),
-    ("quota", resource_quota::check),
-    ("budget", disruption_budget::check),
-    ("applied", field_ownership::check),
-    ("allowed", authorization::check),
-    ("dry", dry_run::check),
-];
-
-/// Every violation.
-#[must_use]
-pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let mut found = members(&evidence.members);
-    found.extend(ALL.iter().filter_map(|(name, check)| Some(Violation::new(name, check(evidence).err()?))));
-    found
+/// A property of every run.
+pub struct Invariant {
+    pub name: &'static str,
+    /// One line for reports and for the documentation.
+    pub description: &'static str,
+    /// Returns a counterexample as the error.
+    check: fn(&Evidence) -> Result<(), String>,
 }
 
-/// What a property promises, in a line: for the story of a run that broke it.
+/// All invariants. Those of the log come first, because their violations often explain the others.
+pub const ALL: &[Invariant] = &[
+    Invariant {
+        name: "sound",
+        description: "no task panics, livelocks, or blocks for two minutes of real time; no member reports divergence",
+        check: |evidence| no_panic_no_livelock::check(&evidence.members),
+    },
+    Invariant {
+        name: "one log",
+        description: "no two members have different entries at the same index",
+        check: |evidence| log_matching::check(&evidence.members),
+    },
+    Invariant {
+        name: "one state",
+        description: "every state that a member publishes equals the fold of the log up to its index",
+        check: |evidence| state_machine_safety::check(&evidence.members),
+    },
+    Invariant {
+        name: "durable",
+        description: "every acknowledged command is in the log, with the outcome that the client received",
+        check: |evidence| durability::check(&evidence.members),
+    },
+    Invariant {
+        name: "once",
+        description: "a command takes effect once, however often it is retried",
+        check: |evidence| command_applied_once::check(&evidence.members),
+    },
+    Invariant {
+        name: "forward",
+        description: "revisions have no gaps, and never decrease on a running member or in a watch",
+        check: |evidence| revision_monotonic::check(&evidence.members),
+    },
+    Invariant {
+        name: "linearizable",
+        description: "every read of the log sees all writes that were acknowledged before it began",
+        check: |evidence| log_linearizable::check(&evidence.members),
+    },
+    Invariant {
+        name: "watch",
+        description: "a watch of the log receives every matching event once, in order",
+        check: |evidence| log_watch::check(&evidence.members),
+    },
+    Invariant {
+        name: "calm",
+        description: "after the last fault there is a leader, writes succeed, and all members are equal",
+        check: |evidence| availability::check(&evidence.members),
+    },
+    Invariant { name: "bound once", description: "a pod is bound to one node, once", check: pod_bound_once::check },
+    Invariant {
+        name: "fits",
+        description: "the pods of a node fit on it, and the node was schedulable when they were bound",
+        check: node_capacity::check,
+    },
+    Invariant {
+        name: "surge",
+        description: "a rollout respects maxSurge and maxUnavailable",
+        check: rollout_surge::check,
+    },
+    Invariant {
+        name: "unique",
+        description: "no uid, address, port or name is assigned twice",
+        check: unique_identity::check,
+    },
+    Invariant {
+        name: "owned",
+        description: "no object with a live owner is collected; none remains whose owners or namespace were deleted",
+        check: garbage_collection::check,
+    },
+    Invariant {
+        name: "watched",
+        description: "an API watch receives every matching event after its start revision once, in order",
+        check: api_watch::check,
+    },
+    Invariant {
+        name: "runs once",
+        description: "at most one instance of a pod's container runs at a time",
+        check: container_runs_once::check,
+    },
+    Invariant {
+        name: "counted",
+        description: "no update is lost or repeated: counters rise by one, and a Lease has one successor at a time",
+        check: no_lost_update::check,
+    },
+    Invariant {
+        name: "answered",
+        description: "all API responses are consistent with the order of the log",
+        check: api_linearizable::check,
+    },
+    Invariant {
+        name: "decided",
+        description: "each controller decision yields the same writes when it is computed again from its view",
+        check: decisions_reproducible::check,
+    },
+    Invariant {
+        name: "rest",
+        description: "after the last fault the cluster converges, and then only deletes expired Events",
+        check: convergence::check,
+    },
+    Invariant {
+        name: "worked",
+        description: "a Job counts each succeeded pod once, respects its parallelism, and stays finished",
+        check: job_counts::check,
+    },
+    Invariant {
+        name: "one of a name",
+        description: "two StatefulSet pods with the same name never run containers at the same time",
+        check: stateful_set_identity::check,
+    },
+    Invariant {
+        name: "in order",
+        description: "an ordered StatefulSet creates a pod after its predecessors are ready, and deletes one at a time",
+        check: stateful_set_order::check,
+    },
+    Invariant {
+        name: "quota",
+        description: "usage never exceeds a ResourceQuota, unless the quota was lowered",
+        check: resource_quota::check,
+    },
+    Invariant {
+        name: "budget",
+        description: "a granted eviction deletes its pod and leaves as many healthy pods as the budget requires",
+        check: disruption_budget::check,
+    },
+    Invariant {
+        name: "applied",
+        description: "a field's manager wrote its value, applied fields exist, and a conflicting apply needs force",
+        check: field_ownership::check,
+    },
+    Invariant {
+        name: "allowed",
+        description: "no request succeeds without a rule that authorizes it",
+        check: authorization::check,
+    },
+    Invariant { name: "dry", description: "a dry run stores nothing", check: dry_run::check },
+];
+
+/// Returns all violations.
 #[must_use]
-pub fn promised(invariant: &str) -> &'static str {
-    match invariant {
-        "bound once" => "a pod is bound to one node, once",
-        "fits" => "what is bound to a node fits on it, and the node took pods when it was bound",
-        "surge" => "a rollout never has more pods than its surge allows, nor fewer than it must keep",
-        "unique" => "no uid, address, port or name is given twice",
-        "owned" => "nothing is collected whose owner lives; at rest nothing is left whose owner or namespace is gone",
-        "watched" => "a watch is given every matching change once, in order, from where it said",
-        "runs once" => "a pod's container runs at most once at a time",
-        "counted" => "no update is lost and none made twice: counts go up by one, leases change hands one at a time",
-        "answered" => "every answer of the API fits one order of all that happened, which is the log's",
-        "decided" => "every decision in the log is made again, write for write, from the view that it read",
-        "rest" => {
-            "after the last fault everything comes to rest as it is wanted, and then nothing is written but the end of Events that are an hour old"
-        }
-        "worked" => {
-            "a Job counts each pod that succeeded once and forgets none, has never more at work than it may, and stays ended"
-        }
-        "one of a name" => {
-            "of the pods that StatefulSets give one name, one after the other, containers of no two run at once, on whatever node"
-        }
-        "in order" => {
-            "a StatefulSet that keeps an order makes a pod when all before it are ready, and takes one away when no other is going"
-        }
-        "quota" => "what a quota counts never exceeds it, unless it was lowered",
-        "budget" => "an eviction that was granted leaves as many healthy pods as its budget wants, and ends its pod",
-        "applied" => {
-            "who owns a member of an object wrote it, what is applied is there, and what another owns is taken by force alone"
-        }
-        "allowed" => "nobody wrote or was answered where no rule allowed it",
-        "dry" => "a dry run leaves nothing",
-        "one log" => "no two members hold different entries at one index",
-        "one state" => "members that show one index show one state, and it is the fold of the log",
-        "durable" => "what was acknowledged is in the log for ever",
-        "once" => "a command takes effect once, however often it is tried",
-        "forward" => "a member's revision never goes back, not over a restart either",
-        "linearizable" => "every read shows all that was acknowledged before it began",
-        "calm" => "when the faults are over a leader is found, writes are taken, and all members are equal",
-        "sound" => {
-            "nothing panics, no task goes round in a circle, and each comes back from every poll within two minutes of real time"
-        }
-        "watch" => "a watch is given every matching change once, in order",
-        "expected" => "what the scenario file expects of a run comes about",
-        "deterministic" => "one seed gives one trace",
-        _ => "it holds of every run",
+pub fn check(evidence: &Evidence) -> Vec<Violation> {
+    ALL.iter()
+        .filter_map(|invariant| Some(Violation::new(invariant.name, (invariant.check)(evidence).err()?)))
+        .collect()
+}
+
+/// Describes the property that a violation names.
+pub(crate) fn describe(name: &str) -> &'static str {
+    match name {
+        "expected" => "the run meets the `expect` lines of its scenario file",
+        "deterministic" => "a seed always produces the same trace",
+        _ => ALL.iter().find(|invariant| invariant.name == name).map_or("", |invariant| invariant.description),
     }
 }

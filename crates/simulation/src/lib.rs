@@ -1,5 +1,7 @@
-//! Clusters in one thread from one seed: twins at the ports, faults, workloads, invariants. Members alone (`run`), or the whole
-//! cluster with API, controllers and agents (`whole`). It runs the same code as production, and holds nothing that production needs.
+//! Deterministic simulation: runs the production code of a cluster in one thread, in virtual time, from one seed.
+//!
+//! A `scenario` says which `workloads` and `faults` a run has. The `harness` starts members and agents in the `world`, on
+//! simulated `adapters`. The `invariants` then check the run's `evidence`. Start reading at `run.rs`.
 pub mod adapters;
 pub mod evidence;
 pub mod external_run;
@@ -8,16 +10,18 @@ pub mod find_bug;
 mod harness;
 pub mod invariants;
 mod member_equivalence;
-pub mod members_only;
 mod minimize;
 mod report;
 mod run;
 pub mod scenario;
 mod sweep;
-pub mod whole;
 pub mod workloads;
 pub mod world;
 
-pub use members_only::report::{Failure, Report};
-pub use members_only::run::{Keep, Run};
-pub use members_only::sweep::{Options, in_fresh_thread, run};
+pub use harness::backup::Backup;
+pub use member_equivalence::{Equivalence, compare_members};
+pub use run::{Capture, Run};
+pub use scenario::file::ScenarioFile;
+pub use scenario::size::Size;
+pub use scenario::{Scenario, SessionKind};
+pub use sweep::{Artifacts, Failure, Options, Progress, Report, in_fresh_thread, run};

@@ -1,9 +1,9 @@
-//! Whether it matters whom one asks: a quiet cluster, random requests, good and bad, each sent to every member, and writes through one that
-//! are read through another. It judges nothing but equality.
-use super::evidence::Watches;
+//! Checks that all members of an idle cluster answer alike. Sends random valid and invalid requests to every member and
+//! compares the responses. Also writes through one member and reads through all.
+use super::evidence::ApiWatches;
 use super::harness::Harness;
 use super::harness::addresses::CLIENTS;
-use super::harness::api_client::{Asked, Client};
+use super::harness::api_client::{ApiClient, ApiRequest};
 use super::harness::convergence;
 use super::run::{form, until};
 use super::scenario::Scenario;
@@ -18,36 +18,36 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How long clients fill the cluster before it is compared, and how long it may take to come to rest.
-const FILLED: Duration = Duration::from_secs(8);
-const REST_MAX: Duration = Duration::from_secs(300);
+/// How long a client creates objects before the comparison, and how long the cluster may then take to converge.
+const FILL_TIME: Duration = Duration::from_secs(8);
+const CONVERGE_MAX: Duration = Duration::from_secs(300);
 const RUN_MAX: u64 = 3_600 * 1_000_000_000;
 const MAPS: &str = "/api/v1/namespaces/verbs/configmaps";
 
-/// What came of it.
+/// The result of a comparison.
 #[derive(Clone, Debug, Default)]
-pub struct Alike {
-    /// Answers by their code, each counted once however many members gave it.
+pub struct Equivalence {
+    /// The number of compared requests, by status code.
     pub codes: BTreeMap<u16, u64>,
-    /// Writes that were read through another member.
+    /// The number of reads that returned the preceding write.
     pub read: u64,
-    /// What differed, or went wrong.
+    /// Differences between members, and errors.
     pub differs: Vec<String>,
 }
 
-/// Sends so many requests to every member of a quiet cluster, and so many writes through one after the other.
+/// Compares the responses to `requests` requests, then checks that each of `writes` writes is visible on all members.
 #[must_use]
-pub fn alike(scenario: &Scenario, requests: u64, writes: u64) -> Alike {
+pub fn compare_members(scenario: &Scenario, requests: u64, writes: u64) -> Equivalence {
     let scenario = scenario.clone();
     let body = move || {
         let world = World::new(scenario.seed, scenario.order);
-        let site = Harness::new(&world, &scenario);
-        let (over, found) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Alike::default())));
-        let (flag, result, here) = (over.clone(), found.clone(), site.clone());
+        let harness = Harness::new(&world, &scenario);
+        let (over, found) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Equivalence::default())));
+        let (flag, result, here) = (over.clone(), found.clone(), harness.clone());
         world.spawn_on(Node::default(), "comparison", async move {
             let mut all = Comparison::new(&here, &scenario);
-            if let Err(why) = all.made(&here, &scenario, requests, writes).await {
-                all.found.differs.push(why);
+            if let Err(error) = all.run(&here, &scenario, requests, writes).await {
+                all.found.differs.push(error);
             }
             *result.lock().unwrap_or_else(PoisonError::into_inner) = all.found;
             flag.store(true, Ordering::Relaxed);
@@ -56,61 +56,60 @@ pub fn alike(scenario: &Scenario, requests: u64, writes: u64) -> Alike {
         world.enter(|| world.clear());
         let mut found = found.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if !over.load(Ordering::Relaxed) {
-            found.differs.push("it came to no end".into());
+            found.differs.push("the comparison did not finish".into());
         }
         found
     };
-    fresh(1, body).unwrap_or_else(|stuck| Alike { differs: vec![stuck.to_string()], ..Alike::default() })
+    fresh(1, body).unwrap_or_else(|stuck| Equivalence { differs: vec![stuck.to_string()], ..Equivalence::default() })
 }
 
 struct Comparison {
     /// One for each member.
-    clients: Vec<Client>,
+    clients: Vec<ApiClient>,
     random: Stream,
-    found: Alike,
+    found: Equivalence,
 }
 
 impl Comparison {
-    fn new(site: &Harness, scenario: &Scenario) -> Self {
-        let client =
-            |(number, at): (u16, String)| Client::new(&site.addresses, Node(CLIENTS + number), &[at], &site.speech);
-        let clients = (1..).zip(site.apis()).map(client).collect();
-        Self { clients, random: Stream::new(scenario.seed, "alike"), found: Alike::default() }
+    fn new(harness: &Harness, scenario: &Scenario) -> Self {
+        let client = |(number, at): (u16, String)| {
+            ApiClient::new(&harness.addresses, Node(CLIENTS + number), &[at], &harness.api_calls)
+        };
+        let clients = (1..).zip(harness.apis()).map(client).collect();
+        Self { clients, random: Stream::new(scenario.seed, "alike"), found: Equivalence::default() }
     }
 
-    async fn made(&mut self, site: &Harness, scenario: &Scenario, requests: u64, writes: u64) -> Result<(), String> {
+    async fn run(&mut self, harness: &Harness, scenario: &Scenario, requests: u64, writes: u64) -> Result<(), String> {
         let nodes = usize::from(scenario.size.nodes);
-        form(site, nodes).await?;
-        site.heal();
-        let node = Node(CLIENTS + 50);
-        let client = Client::new(&site.addresses, node, &site.apis(), &site.speech);
-        let worker = Worker::new(node, client, scenario, &Counts::default(), &Watches::default());
-        worker.work(workloads::find("verbs")?, rt::now().after(FILLED), 50).await;
-        until(REST_MAX, || convergence::unrest(site, nodes)).await?;
-        let newest = site.view().map(|view| view.revision().0).ok_or("no member leads")?;
+        form(harness, nodes).await?;
+        harness.heal();
+        let worker = Worker::new(Node(CLIENTS + 50), harness, scenario, &Counts::default(), &ApiWatches::default());
+        worker.work(workloads::find("verbs")?, rt::now().after(FILL_TIME), 50).await;
+        until(CONVERGE_MAX, || convergence::check(harness, nodes)).await?;
+        let newest = harness.view().map(|view| view.revision().0).ok_or("no member leads")?;
         for _ in 0..requests {
-            let asked = request(&mut self.random, newest);
-            self.compare(&asked).await?;
+            let request = draw_request(&mut self.random, newest);
+            self.compare(&request).await?;
         }
         for number in 0..writes {
-            self.written(number).await?;
+            self.check_read_after_write(number).await?;
         }
         Ok(())
     }
 
-    /// Every member is asked the same, and what one says goes on is asked of all.
-    async fn compare(&mut self, asked: &Asked) -> Result<(), String> {
-        let mut asked = asked.clone();
+    /// Sends the request to every member. Follows the `continue` token of a random member on all members.
+    async fn compare(&mut self, request: &ApiRequest) -> Result<(), String> {
+        let mut request = request.clone();
         loop {
             let mut answers = Vec::new();
             for client in &mut self.clients {
-                answers.push(client.bytes(&asked).await.ok_or_else(|| format!("no answer to {asked:?}"))?);
+                answers.push(client.bytes(&request).await.ok_or_else(|| format!("no answer to {request:?}"))?);
             }
-            let plain: Vec<_> = answers.iter().map(|(code, body)| (code, untimed(body))).collect();
+            let plain: Vec<_> = answers.iter().map(|(code, body)| (code, without_token(body))).collect();
             if let Some(other) = plain.iter().find(|answer| **answer != plain[0]) {
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
                 self.found.differs.push(format!(
-                    "{asked:?}: {} {} and {} {}",
+                    "{request:?}: {} {} and {} {}",
                     plain[0].0,
                     text(&plain[0].1),
                     other.0,
@@ -118,14 +117,14 @@ impl Comparison {
                 ));
             }
             *self.found.codes.entry(answers[0].0).or_insert(0) += 1;
-            let Some(next) = continued(&self.random.pick(&answers).1) else { return Ok(()) };
-            let path = asked.path.split('?').next().unwrap_or_default();
-            asked.path = format!("{path}?limit=2&continue={next}");
+            let Some(next) = continue_token(&self.random.pick(&answers).1) else { return Ok(()) };
+            let path = request.path.split('?').next().unwrap_or_default();
+            request.path = format!("{path}?limit=2&continue={next}");
         }
     }
 
-    /// A write through one member, and reads of it through the others at once.
-    async fn written(&mut self, number: u64) -> Result<(), String> {
+    /// Writes through one member, then reads the object through every member.
+    async fn check_read_after_write(&mut self, number: u64) -> Result<(), String> {
         let (one, value) = (format!("{MAPS}/written"), number.to_string());
         let body =
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "written"}, "data": {"n": value}});
@@ -134,30 +133,34 @@ impl Comparison {
         } else {
             ("PATCH", one.as_str(), "application/merge-patch+json")
         };
-        let asked = |method: &str, path: &str, kind: &str, body: Value| Asked {
+        let request = |method: &str, path: &str, kind: &str, body: Value| ApiRequest {
             method: method.into(),
             path: path.into(),
             content_type: kind.into(),
             body,
-            ..Asked::default()
+            ..ApiRequest::default()
         };
         let count = self.clients.len() as u64;
         let by = usize::try_from(self.random.below(count)).unwrap_or(0);
-        let write = asked(method, path, kind, body);
+        let write = request(method, path, kind, body);
         let (code, _) = self.clients[by].bytes(&write).await.ok_or("no answer to a write")?;
         if code >= 300 {
-            return Err(format!("{method} {path} was told {code}"));
+            return Err(format!("{method} {path} returned {code}"));
         }
         for (at, client) in self.clients.iter_mut().enumerate() {
             for path in [&one, MAPS] {
-                let read = asked("GET", path, "application/json", Value::Null);
+                let read = request("GET", path, "application/json", Value::Null);
                 let (_, body) = client.bytes(&read).await.ok_or("no answer to a read")?;
                 let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
                 let mut objects = answer["items"].as_array().into_iter().flatten().chain([&answer]);
                 let seen = objects.any(|object| object["data"]["n"] == value.as_str());
                 self.found.read += u64::from(seen);
                 if !seen {
-                    self.found.differs.push(format!("{path} at member {} lacks what member {} took", at + 1, by + 1));
+                    self.found.differs.push(format!(
+                        "{path} on member {} lacks the write that member {} acknowledged",
+                        at + 1,
+                        by + 1
+                    ));
                 }
             }
         }
@@ -166,14 +169,14 @@ impl Comparison {
 }
 
 /// The token of the next page.
-fn continued(body: &[u8]) -> Option<String> {
+fn continue_token(body: &[u8]) -> Option<String> {
     let list: Value = serde_json::from_slice(body).ok()?;
     list["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned)
 }
 
-/// An answer without the token of its next page, which says when it was given.
-fn untimed(body: &[u8]) -> Vec<u8> {
-    match continued(body) {
+/// Removes the `continue` token, because it contains a timestamp.
+fn without_token(body: &[u8]) -> Vec<u8> {
+    match continue_token(body) {
         Some(token) => String::from_utf8_lossy(body).replace(&token, "").into_bytes(),
         None => body.to_vec(),
     }
@@ -196,7 +199,7 @@ const RESOURCES: [&str; 14] = [
     "/apis/nobody.example/v1/widgets",
 ];
 const NAMES: [&str; 8] = ["m0", "m1", "door", "scaled", "scaled/scale", "door/status", "n1", "no.such-thing"];
-/// Not `/api`: there each member tells its own address.
+/// `/api` is left out, because each member returns its own address there.
 const OTHERS: [&str; 9] = [
     "/apis",
     "/api/v1",
@@ -233,25 +236,25 @@ const PARAMETERS: [&str; 14] = [
     "pretty=true",
 ];
 
-/// A request, good or bad, that writes nothing. Nothing in its answer depends on the time; so no Table, which tells ages.
-fn request(random: &mut Stream, newest: u64) -> Asked {
+/// Draws a valid or invalid request that writes nothing. It never asks for a Table, because ages depend on the time.
+fn draw_request(random: &mut Stream, newest: u64) -> ApiRequest {
     let json = "application/json".to_owned();
-    let mut asked = Asked { method: "GET".into(), content_type: json, ..Asked::default() };
-    asked.accept = (*random.pick(&ACCEPTS)).into();
+    let mut request = ApiRequest { method: "GET".into(), content_type: json, ..ApiRequest::default() };
+    request.accept = (*random.pick(&ACCEPTS)).into();
     if random.chance(100) {
-        asked.path = (*random.pick(&OTHERS)).into();
-        return asked;
+        request.path = (*random.pick(&OTHERS)).into();
+        return request;
     }
-    asked.path = (*random.pick(&RESOURCES)).into();
+    request.path = (*random.pick(&RESOURCES)).into();
     let one = random.chance(400);
     if one {
-        asked.path = format!("{}/{}", asked.path, random.pick(&NAMES));
+        request.path = format!("{}/{}", request.path, random.pick(&NAMES));
     }
     let then = random.between(newest / 2, newest);
     let mut parameters = match random.below(10) {
         0 => vec![format!("resourceVersion={}", newest + 1_000)],
         1 => vec!["resourceVersion=abc".into()],
-        2 if !one => return Asked { path: format!("/asof/{then}{}", asked.path), ..asked },
+        2 if !one => return ApiRequest { path: format!("/asof/{then}{}", request.path), ..request },
         3 if !one => vec![format!("resourceVersion={then}&watch=1&timeoutSeconds=1")],
         4 | 5 if !one => vec![format!("resourceVersion={then}&resourceVersionMatch=Exact")],
         _ if one => vec![format!("resourceVersion={newest}")],
@@ -261,14 +264,15 @@ fn request(random: &mut Stream, newest: u64) -> Asked {
         parameters.push((*random.pick(&PARAMETERS)).into());
     }
     if random.chance(150) {
-        asked.user = "bob".into();
+        request.user = "bob".into();
     }
     if random.chance(100) {
-        // None of these can be done: the body is nothing that could be written.
-        asked.method = (*random.pick(&["POST", "PUT", "PATCH"])).into();
-        asked.content_type = (*random.pick(&["application/json", "text/plain", "application/merge-patch+json"])).into();
-        asked.body = json!([1, "nothing that could be written"]);
+        // These writes always fail, because the body is not an object.
+        request.method = (*random.pick(&["POST", "PUT", "PATCH"])).into();
+        request.content_type =
+            (*random.pick(&["application/json", "text/plain", "application/merge-patch+json"])).into();
+        request.body = json!([1, "nothing that could be written"]);
     }
-    asked.path = format!("{}?{}", asked.path, parameters.join("&"));
-    asked
+    request.path = format!("{}?{}", request.path, parameters.join("&"));
+    request
 }

@@ -1,21 +1,24 @@
-//! The smallest scenario that still breaks the same promise: fewer faults, fewer clients, a shorter storm, fewer nodes, calmer machines,
-//! in that order, each kept only if the promise still breaks. It says how far it got.
-use super::faults::Who;
+//! Reduces a failing scenario. Tries fewer faults, fewer clients, a shorter fault phase, fewer nodes and simpler
+//! settings, in that order. Keeps a reduction only if the same invariant still fails.
+use super::faults::Process;
 use super::scenario::expectations::EXPECTED;
 use super::scenario::{ClientGroup, Scenario, SessionKind};
-use crate::members_only::shrink::{ROLLS, RUNS_MAX, fewest, rolled};
 
-/// A storm is never made shorter than this: milliseconds.
+/// The number of seeds to try for each candidate, because removing a fault changes everything after it.
+const SEEDS_PER_CANDIDATE: u64 = 6;
+/// The search stops after this number of runs.
+const RUNS_MAX: u32 = 120;
+/// The shortest fault phase to try, in milliseconds.
 const SPAN_MIN: u64 = 1_000;
 
-/// What was found.
+/// The smallest failing scenario that was found.
 pub struct Minimal {
     pub scenario: Scenario,
-    /// How far it got, in a line.
-    pub says: String,
+    /// One line that describes the reduction.
+    pub summary: String,
 }
 
-/// Looks for it. `breaks` runs a scenario and names the invariants that it broke.
+/// Reduces `scenario`. `breaks` runs a candidate and returns the names of the violated invariants.
 pub fn minimize(
     scenario: &Scenario,
     invariant: &str,
@@ -24,35 +27,35 @@ pub fn minimize(
 ) -> Minimal {
     let mut search = Search { best: scenario.clone(), invariant, breaks, progress, runs: 0 };
     search.faults();
-    // With fewer clients and less time less happens: what a file expects of a run would fail for that alone.
+    // With fewer clients or less time, an `expect` line would fail for that reason alone.
     if invariant != EXPECTED {
         search.clients();
         search.span();
         search.nodes();
     }
-    search.calmer();
-    let says = format!("{} after {} runs", told(scenario, &search.best), search.runs);
-    Minimal { says, scenario: search.best }
+    search.simplify();
+    let summary = format!("{} after {} runs", describe_reduction(scenario, &search.best), search.runs);
+    Minimal { summary, scenario: search.best }
 }
 
 fn clients(scenario: &Scenario) -> u16 {
-    scenario.crews.iter().map(|crew| crew.count).sum()
+    scenario.client_groups.iter().map(|group| group.count).sum()
 }
 
-fn told(from: &Scenario, to: &Scenario) -> String {
+fn describe_reduction(from: &Scenario, to: &Scenario) -> String {
     let still = |what: &'static str, before: bool, after: bool| if before && !after { what } else { "" };
-    let crashes = |scenario: &Scenario| scenario.temper != scenario.temper.calm();
+    let crashes = |scenario: &Scenario| scenario.failure_rates != scenario.failure_rates.calm();
     let wrong = |scenario: &Scenario| scenario.clocks.iter().any(|clock| *clock != (0, 0));
-    let quic = |scenario: &Scenario| scenario.carrier == SessionKind::Quic;
-    let calmer = [
-        still(", machines calm", crashes(from), crashes(to)),
-        still(", clocks right", wrong(from), wrong(to)),
-        still(", sessions by the twin", quic(from), quic(to)),
-        still(", everything kept", from.keep_bytes.is_some(), to.keep_bytes.is_some()),
+    let quic = |scenario: &Scenario| scenario.sessions == SessionKind::Quic;
+    let simplify = [
+        still(", no runtime failures", crashes(from), crashes(to)),
+        still(", exact clocks", wrong(from), wrong(to)),
+        still(", simulated sessions", quic(from), quic(to)),
+        still(", unlimited retention", from.keep_bytes.is_some(), to.keep_bytes.is_some()),
     ];
-    let calmer = calmer.concat();
+    let simplify = simplify.concat();
     format!(
-        "faults {} -> {}, clients {} -> {}, storm {} -> {} ms, nodes {} -> {}{calmer}",
+        "faults {} -> {}, clients {} -> {}, fault phase {} -> {} ms, nodes {} -> {}{simplify}",
         from.plan.len(),
         to.plan.len(),
         clients(from),
@@ -73,17 +76,17 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Whether it still breaks; then it is the best so far.
+    /// Runs the candidate under a few seeds, and keeps it if the invariant still fails.
     fn attempt(&mut self, candidate: &Scenario) -> bool {
-        for roll in 0..ROLLS {
+        for roll in 0..SEEDS_PER_CANDIDATE {
             if self.runs >= RUNS_MAX {
                 return false;
             }
             self.runs += 1;
-            let candidate = Scenario { seed: rolled(self.best.seed, roll), ..candidate.clone() };
+            let candidate = Scenario { seed: self.best.seed.wrapping_add(roll * 1_000_003), ..candidate.clone() };
             if (self.breaks)(&candidate).iter().any(|broken| broken == self.invariant) {
-                let says = format!("run {}: still broken: {}", self.runs, told(&self.best, &candidate));
-                (self.progress)(&says, &candidate);
+                let summary = format!("run {}: still fails: {}", self.runs, describe_reduction(&self.best, &candidate));
+                (self.progress)(&summary, &candidate);
                 self.best = candidate;
                 return true;
             }
@@ -92,17 +95,17 @@ impl Search<'_> {
     }
 
     fn faults(&mut self) {
-        fewest(self.best.plan.clone(), &mut |plan| {
+        delta_debug(self.best.plan.clone(), &mut |plan| {
             let candidate = Scenario { plan: plan.to_vec(), ..self.best.clone() };
             self.attempt(&candidate)
         });
     }
 
     fn clients(&mut self) {
-        let one = |crew: &ClientGroup| vec![ClientGroup { count: 1, ..crew.clone() }; usize::from(crew.count)];
-        let all: Vec<ClientGroup> = self.best.crews.iter().flat_map(one).collect();
-        fewest(all, &mut |crews| {
-            let candidate = Scenario { crews: crews.to_vec(), ..self.best.clone() };
+        let one = |group: &ClientGroup| vec![ClientGroup { count: 1, ..group.clone() }; usize::from(group.count)];
+        let all: Vec<ClientGroup> = self.best.client_groups.iter().flat_map(one).collect();
+        delta_debug(all, &mut |client_groups| {
+            let candidate = Scenario { client_groups: client_groups.to_vec(), ..self.best.clone() };
             self.attempt(&candidate)
         });
     }
@@ -120,7 +123,7 @@ impl Search<'_> {
     }
 
     fn nodes(&mut self) {
-        // Those of a real cluster stand in its past.
+        // The nodes of a backup are fixed by its log.
         if self.best.from.is_some() {
             return;
         }
@@ -129,25 +132,48 @@ impl Search<'_> {
             let members = usize::from(candidate.size.members);
             candidate.size.nodes = nodes;
             candidate.clocks.truncate(members + usize::from(nodes));
-            let within = |who: &Who| who.within(candidate.size);
-            if candidate.plan.iter().all(|step| step.who.iter().all(within)) && self.attempt(&candidate) {
+            let within = |process: &Process| process.within(candidate.size);
+            if candidate.plan.iter().all(|step| step.targets.iter().all(within)) && self.attempt(&candidate) {
                 return;
             }
         }
     }
 
-    fn calmer(&mut self) {
+    fn simplify(&mut self) {
         let mut calm = self.best.clone();
-        calm.temper = calm.temper.calm();
+        calm.failure_rates = calm.failure_rates.calm();
         self.attempt(&calm);
         let mut right = self.best.clone();
         right.clocks.iter_mut().for_each(|clock| *clock = (0, 0));
         self.attempt(&right);
-        let twin = Scenario { carrier: SessionKind::Twin, ..self.best.clone() };
-        self.attempt(&twin);
+        let simulated = Scenario { sessions: SessionKind::Simulated, ..self.best.clone() };
+        self.attempt(&simulated);
         let all = Scenario { keep_bytes: None, ..self.best.clone() };
         self.attempt(&all);
     }
+}
+
+/// Returns a small subset of `all` that still fails, by delta debugging (Zeller and Hildebrandt, "Simplifying and
+/// isolating failure-inducing input").
+fn delta_debug<T: Clone>(all: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Vec<T> {
+    if all.is_empty() || fails(&[]) {
+        return Vec::new();
+    }
+    let (mut best, mut parts) = (all, 2);
+    while best.len() > 1 {
+        let size = best.len().div_ceil(parts);
+        let without = |part: usize| -> Vec<T> {
+            let cut = part * size..((part + 1) * size).min(best.len());
+            best.iter().enumerate().filter(|(at, _)| !cut.contains(at)).map(|(_, one)| one.clone()).collect()
+        };
+        let found = (0..best.len().div_ceil(size)).map(without).find(|less| fails(less));
+        match found {
+            Some(less) => (best, parts) = (less, (parts - 1).max(2)),
+            None if size == 1 => break,
+            None => parts = (parts * 2).min(best.len()),
+        }
+    }
+    best
 }
 
 #[cfg(test)]
@@ -158,20 +184,37 @@ mod tests {
     #[test]
     fn one_fault_and_one_client_remain() {
         let mut scenario = Scenario::draw(7, Size { span: 60_000, ..Size::default() });
-        scenario.crews =
-            vec![ClientGroup { work: "rollouts".into(), count: 3 }, ClientGroup { work: "leases".into(), count: 2 }];
-        let line = |at: u64, rest: &str| crate::faults::Step::read(&format!("at {at}s for 1s {rest}"));
+        scenario.client_groups = vec![
+            ClientGroup { workload: "rollouts".into(), count: 3 },
+            ClientGroup { workload: "leases".into(), count: 2 },
+        ];
+        let line = |at: u64, rest: &str| crate::faults::PlannedFault::read(&format!("at {at}s for 1s {rest}"));
         let kinds = ["stop m1", "cut m1 m2", "power-loss", "lose 50", "pause n2", "crash m3"];
         scenario.plan = (0..6).filter_map(|at| line(at as u64, kinds[at]).ok()).collect();
         let breaks = |scenario: &Scenario| {
             let lossy = scenario.plan.iter().any(|step| step.fault.name == "power-loss");
-            let led = scenario.crews.iter().any(|crew| crew.work == "leases");
+            let led = scenario.client_groups.iter().any(|group| group.workload == "leases");
             if lossy && led { vec!["counted".to_owned()] } else { Vec::new() }
         };
         let minimal = minimize(&scenario, "counted", &breaks, &|_, _| ());
-        let Scenario { plan, crews, size, .. } = &minimal.scenario;
-        assert_eq!((plan.len(), clients(&minimal.scenario), size.nodes), (1, 1, 1), "{}", minimal.says);
-        assert_eq!(crews[0].work, "leases");
-        assert!(size.span < 5_000, "{}", minimal.says);
+        let Scenario { plan, client_groups, size, .. } = &minimal.scenario;
+        assert_eq!((plan.len(), clients(&minimal.scenario), size.nodes), (1, 1, 1), "{}", minimal.summary);
+        assert_eq!(client_groups[0].workload, "leases");
+        assert!(size.span < 5_000, "{}", minimal.summary);
+    }
+
+    #[test]
+    fn two_of_twenty_faults_remain() {
+        let stop =
+            |at| crate::faults::PlannedFault::read(&format!("at {at}ms for 1ms stop m1")).expect("the line is valid");
+        let mut scenario = Scenario::draw(4, Size { nodes: 0, ..Size::default() });
+        scenario.plan = (0..20).map(stop).collect();
+        let breaks = |scenario: &Scenario| {
+            let has = |at| scenario.plan.iter().any(|step| step.at == at);
+            // The failure needs both faults and an even seed.
+            vec![if has(3) && has(17) && scenario.seed % 2 == 0 { "durable" } else { "calm" }.to_owned()]
+        };
+        let minimal = minimize(&scenario, "durable", &breaks, &|_, _| ());
+        assert_eq!(minimal.scenario.plan.iter().map(|step| step.at).collect::<Vec<_>>(), [3, 17]);
     }
 }

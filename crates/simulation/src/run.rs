@@ -1,21 +1,20 @@
-//! One run of a whole cluster: form it, work and fault it, calm it, wait for rest and for silence, then let every invariant look.
-use super::evidence::{Evidence, Marked, SILENCE, Watches};
+//! One run: forms the cluster, runs the workloads under faults, lets the cluster recover, and checks the invariants.
+use super::evidence::{ApiWatches, Evidence, Transition, idle_period};
 use super::evidence::{commands, counters};
 use super::faults::{self, FaultTarget};
 use super::harness::Harness;
-use super::harness::addresses::{CLIENTS, WATCHED, WATCHERS};
-use super::harness::api_client::Client;
+use super::harness::addresses::{CLIENTS, LOG_WATCHERS, WATCH_SELECTORS, WATCHERS};
 use super::harness::convergence;
-use super::harness::watch_client::Watcher;
+use super::harness::watch_client::ApiWatcher;
 use super::scenario::Scenario;
 use super::scenario::expectations;
-use super::workloads::{Counts, Worker};
+use super::workloads::log_watch::LogWatcher;
+use super::workloads::{Counts, Worker, log};
 use super::{invariants, workloads};
 use crate::adapters::disk::Files;
 use crate::evidence::log::{LogEvidence, Recovery, Violation};
-use crate::members_only::run::Keep;
 use crate::world::clock::Nanos;
-use crate::world::log_capture;
+use crate::world::log_capture::{self, Wanted};
 use crate::world::trace::{Node, Trace};
 use crate::world::watchdog::Stuck;
 use crate::world::{Step, World};
@@ -27,14 +26,28 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const SECOND: Nanos = 1_000_000_000;
-/// Virtual time after which a run is over whatever happens, beside its span.
+/// The limit of a run's virtual time, in addition to its fault phase.
 const RUN_MAX: Nanos = 3_600 * SECOND;
-/// How long a cluster without faults may take to form, and to come to rest: a container that often crashed waits five minutes.
+/// Time limits for forming and for converging. A container's restart backoff alone can take five minutes.
 const FORM_MAX: Duration = Duration::from_secs(120);
-const REST_MAX: Duration = Duration::from_secs(900);
-const LOOK: Duration = Duration::from_millis(500);
+const CONVERGE_MAX: Duration = Duration::from_secs(900);
+/// Without nodes: the time limit for an election after the last fault, and then for all members to catch up.
+const MEMBERS_RECOVERY_MAX: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-const LAST: Node = Node(299);
+/// The client that writes before and after the workloads.
+const SETUP_CLIENT: Node = Node(299);
+
+/// Optional data to capture during a run.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Capture {
+    /// Keeps a window of trace events that starts after this event number.
+    pub window: Option<u64>,
+    /// How to handle the log lines of the processes.
+    pub records: Wanted,
+    /// Keeps the files on the members' disks at the end.
+    pub disks: bool,
+}
 
 /// One run's result.
 #[derive(Clone, Debug)]
@@ -42,21 +55,23 @@ pub struct Run {
     pub violations: Vec<Violation>,
     pub trace: Trace,
     pub evidence: Evidence,
-    /// Virtual time at the end, and polls and timers until then.
+    /// Virtual time at the end.
     pub time: Nanos,
+    /// The number of polls and timers.
     pub steps: u64,
     pub faults: u64,
+    /// Messages delivered and lost.
     pub messages: (u64, u64),
-    /// The last lines that each node logged, if they were wanted.
+    /// The last log lines of each process, if they were captured.
     pub lines: Vec<(Node, Vec<String>)>,
-    /// How often each kind of thing happened.
-    pub sometimes: BTreeMap<&'static str, u64>,
-    /// What each member has on its disk, by the member's name, if it was wanted.
+    /// Coverage counters.
+    pub coverage: BTreeMap<&'static str, u64>,
+    /// The files of each member, by member name, if they were captured.
     pub disks: BTreeMap<String, Files>,
 }
 
 impl Run {
-    /// One that came to no end.
+    /// The result of a run that the watchdog gave up on.
     pub(crate) fn stuck(stuck: &Stuck) -> Self {
         Self {
             violations: vec![Violation::new("sound", stuck.to_string())],
@@ -67,51 +82,51 @@ impl Run {
             faults: 0,
             messages: (0, 0),
             lines: Vec::new(),
-            sometimes: BTreeMap::new(),
+            coverage: BTreeMap::new(),
             disks: BTreeMap::new(),
         }
     }
 }
 
-/// What the conductor found when all was calm.
+/// The result of the recovery phase.
 #[derive(Default)]
-struct Found {
-    calm: Recovery,
-    unrest: Option<String>,
-    noise: Vec<String>,
+struct RecoveryResult {
+    recovery: Recovery,
+    convergence_error: Option<String>,
+    idle_writes: Vec<String>,
 }
 
-/// Runs a scenario.
+/// Runs a scenario in the calling thread. The thread should be new, because thread-local state would leak between runs.
 #[must_use]
-pub(crate) fn run(scenario: &Scenario, keep: Keep) -> Run {
+pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     let world = World::new(scenario.seed, scenario.order);
-    world.with_trace(|trace| trace.window = keep.window);
-    let site = Harness::new(&world, scenario);
+    world.with_trace(|trace| trace.window = capture.window);
+    let harness = Harness::new(&world, scenario);
     let ((mut evidence, steps, messages), lines) =
-        log_capture::during(&world, keep.records, || run_world(&world, &site, scenario));
-    let disks = if keep.disks { site.disks() } else { BTreeMap::new() };
+        log_capture::during(&world, capture.records, || run_world(&world, &harness, scenario));
+    let disks = if capture.disks { harness.disks() } else { BTreeMap::new() };
     evidence.members.panics = world.panics();
     evidence.members.fold();
-    evidence.deeds = commands::read(&evidence.members);
+    evidence.commands = commands::read(&evidence.members);
     let mut violations = invariants::check(&evidence);
     let (trace, time) = (world.with_trace(|trace| trace.clone()), world.time());
-    // The tasks hold the world and the world holds the tasks; ending the nodes breaks the circle.
+    // The tasks and the world refer to each other. Dropping the tasks breaks the reference cycle.
     world.enter(|| world.clear());
-    let mut sometimes = counters::sometimes(scenario, &evidence, time);
-    sometimes.extend(site.outcomes());
-    violations.extend(expectations::check(&scenario.expected, &sometimes));
+    let mut coverage = counters::count(scenario, &evidence, time);
+    coverage.extend(harness.disk_counters());
+    violations.extend(expectations::check(&scenario.expected, &coverage));
     let faults = scenario.plan.len() as u64;
-    Run { violations, trace, evidence, time, steps, faults, messages, lines, sometimes, disks }
+    Run { violations, trace, evidence, time, steps, faults, messages, lines, coverage, disks }
 }
 
-fn run_world(world: &World, site: &Harness, scenario: &Scenario) -> (Evidence, u64, (u64, u64)) {
-    let (watches, counts) = (Watches::default(), Counts::default());
-    let (over, found) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Found::default())));
+fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence, u64, (u64, u64)) {
+    let (watches, counts) = (ApiWatches::default(), Counts::default());
+    let (over, found) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(RecoveryResult::default())));
     {
-        let (site, scenario, watches, counts) = (site.clone(), scenario.clone(), watches.clone(), counts.clone());
+        let (harness, scenario, watches, counts) = (harness.clone(), scenario.clone(), watches.clone(), counts.clone());
         let (over, found) = (over.clone(), found.clone());
         world.spawn_on(Node::default(), "conductor", async move {
-            let what = run_phases(&site, &scenario, &watches, &counts).await;
+            let what = run_phases(&harness, &scenario, &watches, &counts).await;
             *found.lock().unwrap_or_else(PoisonError::into_inner) = what;
             over.store(true, Ordering::Relaxed);
         });
@@ -122,192 +137,238 @@ fn run_world(world: &World, site: &Harness, scenario: &Scenario) -> (Evidence, u
         if let Step::Ran(node) = step
             && (1..CLIENTS).contains(&node.0)
         {
-            site.observe(node);
+            harness.observe(node);
         }
         over.load(Ordering::Relaxed)
     });
-    let Found { calm, unrest, noise } = std::mem::take(&mut *found.lock().unwrap_or_else(PoisonError::into_inner));
+    let RecoveryResult { recovery, convergence_error, idle_writes } =
+        std::mem::take(&mut *found.lock().unwrap_or_else(PoisonError::into_inner));
     let livelock = match last {
         Step::Livelock(task) => Some(task.to_owned()),
         _ => None,
     };
-    let logs = world.enter(|| site.logs());
-    let history = site.recorder.with(std::mem::take);
+    let logs = world.enter(|| harness.logs());
+    let history = harness.recorder.with(std::mem::take);
     let members = LogEvidence {
         history,
         logs,
-        calm,
+        recovery,
         livelock,
-        diverged: site.diverged(),
-        begun: site.begun(),
+        diverged: harness.diverged(),
+        begun: harness.initial_state(),
         ..LogEvidence::default()
     };
-    let lives = site.machines().values().flat_map(|machine| machine.lives()).collect();
+    let lives = harness.machines().values().flat_map(|machine| machine.lives()).collect();
     let count = |number: &AtomicU64| number.load(Ordering::Relaxed);
-    let whole = Evidence {
+    let evidence = Evidence {
         members,
         watches: watches.with(std::mem::take),
-        forgets: scenario.keep_bytes.is_some() || site.replaced(),
-        spoken: site.speech.take(),
+        watches_may_expire: scenario.keep_bytes.is_some() || harness.replaced(),
+        api_calls: harness.api_calls.take(),
         lives,
-        marks: site.marks(),
-        unrest,
-        noise,
+        process_events: harness.process_events(),
+        convergence_error,
+        idle_writes,
         answered: count(&counts.answered),
         unanswered: count(&counts.unanswered),
         ..Evidence::default()
     };
-    (whole, steps, site.network.counts())
+    (evidence, steps, harness.network.counts())
 }
 
-async fn run_phases(site: &Harness, scenario: &Scenario, watches: &Watches, counts: &Counts) -> Found {
+async fn run_phases(harness: &Harness, scenario: &Scenario, watches: &ApiWatches, counts: &Counts) -> RecoveryResult {
     let nodes = usize::from(scenario.size.nodes);
-    if let Err(why) = form(site, nodes).await {
-        return Found { calm: calm(site, false), unrest: Some(format!("it does not form: {why}")), noise: Vec::new() };
+    if let Err(error) = form(harness, nodes).await {
+        return RecoveryResult {
+            recovery: observe_recovery(harness, false),
+            convergence_error: Some(format!("the cluster did not form: {error}")),
+            idle_writes: Vec::new(),
+        };
     }
-    let working = work(site, scenario, watches, counts);
-    fault(site, scenario);
-    site.mark(Node::default(), Marked::Up);
+    let working = start_clients(harness, scenario, watches, counts);
+    harness.set_failure_rates(scenario.failure_rates);
+    schedule_faults(harness, scenario);
+    harness.record_event(Node::default(), Transition::Up);
     let last = scenario.plan.iter().map(|step| step.at + step.lasts).max().unwrap_or(0);
     let end = rt::now().after(Duration::from_millis(last.max(scenario.size.span)));
     while rt::now() < end {
-        rt::sleep(LOOK).await;
-        site.inquire();
-        site.tend();
+        rt::sleep(POLL_INTERVAL).await;
+        harness.record_divergence();
+        harness.restart_failed();
     }
-    site.heal();
-    site.mark(Node::default(), Marked::Down);
-    let done = until(REST_MAX, || {
-        site.tend();
+    harness.heal();
+    harness.record_event(Node::default(), Transition::Down);
+    let done = until(CONVERGE_MAX, || {
+        harness.restart_failed();
         if working.load(Ordering::Relaxed) == 0 { Ok(()) } else { Err("clients".into()) }
     });
-    // What clients may still wait for is bounded by their own patience.
+    // The clients' own timeouts bound this wait.
     let _ = done.await;
-    let mut worker =
-        Worker::new(LAST, Client::new(&site.addresses, LAST, &site.apis(), &site.speech), scenario, counts, watches);
-    let began = rt::now();
-    let mut wrote = false;
-    while !wrote && rt::now().since(began) < REST_MAX {
-        wrote = worker.leave_something().await;
-        rt::sleep(LOOK).await;
-        site.tend();
-    }
-    let rests = || {
-        site.tend();
-        convergence::unrest(site, nodes)
+    let worker = Worker::new(SETUP_CLIENT, harness, scenario, counts, watches);
+    let (wrote, converged) = if scenario.size.members_only() {
+        recover_members(harness, worker).await
+    } else {
+        recover_cluster(harness, worker, nodes).await
     };
-    let unrest = until(REST_MAX, rests).await.err();
-    let noise = if unrest.is_none() { silence(site).await } else { Vec::new() };
-    site.inquire();
-    Found { calm: calm(site, wrote), unrest, noise }
+    let idle_writes =
+        if converged.is_ok() { watch_for_writes(harness, idle_period(scenario.size)).await } else { Vec::new() };
+    harness.record_divergence();
+    RecoveryResult { recovery: observe_recovery(harness, wrote), convergence_error: converged.err(), idle_writes }
 }
 
-/// Members first, as they would be put up; then the workers.
-pub(crate) async fn form(site: &Harness, nodes: usize) -> Result<(), String> {
-    for node in site.members() {
-        // One after another: a member is given its id when the one before it has entered.
-        site.start(node);
-        until(FORM_MAX, || site.member(node).map(|_| ()).ok_or_else(|| format!("member {} does not enter", node.0)))
+/// Returns whether a write to the log succeeded, and whether the members then became equal.
+async fn recover_members(harness: &Harness, mut worker: Worker) -> (bool, Result<(), String>) {
+    let has_leader = || {
+        harness.restart_failed();
+        harness.leader().map(drop).ok_or_else(|| "no member leads".to_owned())
+    };
+    let wrote = until(MEMBERS_RECOVERY_MAX, has_leader).await.is_ok() && log::probe(&mut worker.log).await;
+    let converged = || {
+        harness.restart_failed();
+        convergence::check_members(harness)
+    };
+    (wrote, until(MEMBERS_RECOVERY_MAX, converged).await)
+}
+
+/// Returns whether writes through the API succeeded, and whether the cluster then converged.
+async fn recover_cluster(harness: &Harness, mut worker: Worker, nodes: usize) -> (bool, Result<(), String>) {
+    let began = rt::now();
+    let mut wrote = false;
+    while !wrote && rt::now().since(began) < CONVERGE_MAX {
+        wrote = worker.prepare_convergence().await;
+        rt::sleep(POLL_INTERVAL).await;
+        harness.restart_failed();
+    }
+    let converged = || {
+        harness.restart_failed();
+        convergence::check(harness, nodes)
+    };
+    (wrote, until(CONVERGE_MAX, converged).await)
+}
+
+/// Starts the members, then the agents, and waits until all are ready.
+pub(crate) async fn form(harness: &Harness, nodes: usize) -> Result<(), String> {
+    for node in harness.members() {
+        // Members join one at a time, so that their ids are assigned in order.
+        harness.start(node);
+        until(FORM_MAX, || harness.member(node).map(|_| ()).ok_or_else(|| format!("member {} did not join", node.0)))
             .await?;
     }
-    let members = site.members().len();
+    let members = harness.members().len();
     until(FORM_MAX, || {
-        let standing = site.leader().map(|leader| leader.members()).unwrap_or_default();
-        let voters = standing.iter().filter(|standing| standing.voter).count();
-        let run = site.members().iter().filter(|node| site.member(**node).is_some()).count();
+        let membership = harness.leader().map(|leader| leader.members()).unwrap_or_default();
+        let voters = membership.iter().filter(|membership_entry| membership_entry.voter).count();
+        let run = harness.members().iter().filter(|node| harness.member(**node).is_some()).count();
         if voters == members && run == members { Ok(()) } else { Err(format!("{voters} of {members} members vote")) }
     })
     .await?;
-    site.heal();
-    until(FORM_MAX, || match site.view() {
-        Some(view) => convergence::nodes(&view, nodes, site.spared()),
+    if nodes == 0 {
+        let created = log::create_namespaces(&mut harness.log_client(SETUP_CLIENT)).await;
+        return if created { Ok(()) } else { Err("the first write failed".into()) };
+    }
+    harness.heal();
+    until(FORM_MAX, || match harness.view() {
+        Some(view) => convergence::check_nodes(&view, nodes, harness.exempt()),
         None => Err("no member leads".into()),
     })
     .await
 }
 
-/// Waits until it is so; the last reason why it is not.
-pub(crate) async fn until(limit: Duration, look: impl Fn() -> Result<(), String>) -> Result<(), String> {
+/// Polls until the check passes. Returns its last error after `limit`.
+pub(crate) async fn until(limit: Duration, check: impl Fn() -> Result<(), String>) -> Result<(), String> {
     let end = rt::now().after(limit);
     loop {
-        match look() {
-            Err(why) if rt::now() >= end => return Err(why),
-            Err(_) => rt::sleep(LOOK).await,
+        match check() {
+            Err(error) if rt::now() >= end => return Err(error),
+            Err(_) => rt::sleep(POLL_INTERVAL).await,
             Ok(()) => return Ok(()),
         }
     }
 }
 
-fn calm(site: &Harness, wrote: bool) -> Recovery {
-    Recovery { leader: site.leader().is_some(), wrote, members: site.afterwards() }
+fn observe_recovery(harness: &Harness, wrote: bool) -> Recovery {
+    Recovery { leader: harness.leader().is_some(), wrote, members: harness.final_states() }
 }
 
-/// Whether it is due by the clock alone, in silence too: Kubernetes Events end after an hour (kube-apiserver's `--event-ttl`).
-fn expires(command: &Command) -> bool {
+/// Whether the command only deletes Events. They expire after an hour even in an idle cluster (kube-apiserver's
+/// `--event-ttl`).
+fn only_expires_events(command: &Command) -> bool {
     command.writes.iter().all(|write| &*write.key.resource == "events" && write.change == Change::Delete)
 }
 
-/// What is written in a while in which nothing is to be done.
-async fn silence(site: &Harness) -> Vec<String> {
-    let Some(before) = site.view().map(|view| view.index()) else { return vec!["no member leads".into()] };
-    rt::sleep(SILENCE).await;
-    let Some(leader) = site.leader() else { return vec!["no member leads any more".into()] };
+/// Waits, and describes the commands that the idle cluster wrote in that time.
+async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
+    let Some(before) = harness.view().map(|view| view.index()) else { return vec!["no member leads".into()] };
+    rt::sleep(period).await;
+    let Some(leader) = harness.leader() else { return vec!["no member leads any more".into()] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
-    let told = |entry: Entry| {
+    let describe = |entry: Entry| {
         let keys = |writes: &[api::command::Write]| {
             writes.iter().map(|write| write.key.to_string()).collect::<Vec<_>>().join(" ")
         };
         let commands = entry.commands;
         commands
             .into_iter()
-            .filter(|command| !expires(command))
+            .filter(|command| !only_expires_events(command))
             .map(move |one| format!("{} ({}): {} {}", one.actor, one.agent, keys(&one.writes), one.note))
     };
     let entries = lines.into_iter().filter_map(|line| match line.what {
         Logged::Entry(entry) => Some(entry),
         _ => None,
     });
-    entries.flat_map(told).collect()
+    entries.flat_map(describe).collect()
 }
 
-/// Starts clients and watchers; the number of clients that still work.
-fn work(site: &Harness, scenario: &Scenario, watches: &Watches, counts: &Counts) -> Arc<AtomicU64> {
-    let working = Arc::new(AtomicU64::new(scenario.crews.iter().map(|crew| u64::from(crew.count)).sum()));
-    let client = |node: Node| Client::new(&site.addresses, node, &site.apis(), &site.speech);
-    let crews = scenario.crews.iter().flat_map(|crew| (0..crew.count).map(|_| crew.work.as_str()));
-    for (number, work) in (1..).zip(crews) {
+/// Starts clients and watchers. Returns a counter of the clients that are still running.
+fn start_clients(harness: &Harness, scenario: &Scenario, watches: &ApiWatches, counts: &Counts) -> Arc<AtomicU64> {
+    let working = Arc::new(AtomicU64::new(scenario.client_groups.iter().map(|group| u64::from(group.count)).sum()));
+    let client_groups =
+        scenario.client_groups.iter().flat_map(|group| (0..group.count).map(|_| group.workload.as_str()));
+    for (number, work) in (1..).zip(client_groups) {
         let Ok(work) = workloads::find(work) else { continue };
         let node = Node(CLIENTS + number);
-        let worker = Worker::new(node, client(node), scenario, counts, watches);
+        let worker = Worker::new(node, harness, scenario, counts, watches);
         let (working, span, pause) = (working.clone(), Duration::from_millis(scenario.size.span), scenario.pause);
-        site.world.spawn_on(node, "client", async move {
+        harness.world.spawn_on(node, "client", async move {
             worker.work(work, rt::now().after(span), pause).await;
             working.fetch_sub(1, Ordering::Relaxed);
         });
     }
-    for (number, label) in (1..).zip(WATCHED) {
-        let node = Node(WATCHERS + number);
-        site.world.spawn_on(node, "watcher", Watcher::of_pods(client(node), watches, label).work());
+    if !scenario.size.members_only() {
+        for (number, label) in (1..).zip(WATCH_SELECTORS) {
+            let node = Node(WATCHERS + number);
+            harness.world.spawn_on(
+                node,
+                "watcher",
+                ApiWatcher::of_pods(harness.api_client(node), watches, label).work(),
+            );
+        }
+    }
+    if scenario.uses_log_endpoints() {
+        for node in LOG_WATCHERS {
+            let watcher = LogWatcher::new(node, &harness.world, &harness.log_endpoints, &harness.recorder);
+            harness.world.spawn_on(node, "log watcher", watcher.work(harness.initial_state().view().revision()));
+        }
     }
     working
 }
 
-fn fault(site: &Harness, scenario: &Scenario) {
-    let lasting: Arc<Mutex<BTreeMap<usize, faults::Step>>> = Arc::default();
+fn schedule_faults(harness: &Harness, scenario: &Scenario) {
+    let active: Arc<Mutex<BTreeMap<usize, faults::PlannedFault>>> = Arc::default();
     for (number, step) in scenario.plan.iter().cloned().enumerate() {
-        let (here, lasting) = (site.clone(), lasting.clone());
-        site.world.spawn_on(Node::default(), "fault", async move {
+        let (here, active) = (harness.clone(), active.clone());
+        harness.world.spawn_on(Node::default(), "fault", async move {
             rt::sleep(Duration::from_millis(step.at)).await;
             (step.fault.begin)(&here, &step);
-            lasting.lock().unwrap_or_else(PoisonError::into_inner).insert(number, step.clone());
+            active.lock().unwrap_or_else(PoisonError::into_inner).insert(number, step.clone());
             rt::sleep(Duration::from_millis(step.lasts)).await;
-            let others: Vec<faults::Step> = {
-                let mut lasting = lasting.lock().unwrap_or_else(PoisonError::into_inner);
-                lasting.remove(&number);
-                lasting.values().filter(|other| other.holds_beside(&step)).cloned().collect()
+            let others: Vec<faults::PlannedFault> = {
+                let mut active = active.lock().unwrap_or_else(PoisonError::into_inner);
+                active.remove(&number);
+                active.values().filter(|other| other.is_reset_by(&step)).cloned().collect()
             };
             (step.fault.undo)(&here, &step);
-            // What sets a state, and does not count, must be set again where another fault still has it.
+            // `undo` may have reset a state that an overlapping fault still needs.
             others.iter().for_each(|other| (other.fault.begin)(&here, other));
         });
     }
@@ -338,9 +399,12 @@ mod tests {
                 writes: writes.iter().map(write).collect(),
             }
         };
-        let put = || Change::Put(crate::workloads::log::body(&Key::new("events", "default", "a"), CommandId(1)));
-        assert!(expires(&command(&[("events", Change::Delete), ("events", Change::Delete)])));
-        assert!(!expires(&command(&[("events", put())])) && !expires(&command(&[("pods", Change::Delete)])));
-        assert!(!expires(&command(&[("events", Change::Delete), ("pods", Change::Delete)])));
+        let put = || Change::Put(crate::harness::log_client::body(&Key::new("events", "default", "a"), CommandId(1)));
+        assert!(only_expires_events(&command(&[("events", Change::Delete), ("events", Change::Delete)])));
+        assert!(
+            !only_expires_events(&command(&[("events", put())]))
+                && !only_expires_events(&command(&[("pods", Change::Delete)]))
+        );
+        assert!(!only_expires_events(&command(&[("events", Change::Delete), ("pods", Change::Delete)])));
     }
 }

@@ -1,5 +1,5 @@
-//! One run of a whole cluster as data: everything that a seed decides. It prints itself as a scenario file: what failed can be handed on,
-//! edited and run again. It draws nothing and runs nothing.
+//! All settings of one run. A scenario prints itself as a scenario file, so a failure can be shared, edited and run
+//! again.
 pub(crate) mod draw;
 pub(crate) mod expectations;
 pub(crate) mod file;
@@ -16,73 +16,86 @@ use crate::world::Order;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// So many clients that do one kind of work.
+/// The name of the workload that bypasses the API.
+pub(crate) const LOG_WORKLOAD: &str = "log";
+
+/// Clients that run the same workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientGroup {
-    /// The name of a kind of work.
-    pub work: String,
+    /// The name of the workload.
+    #[serde(rename = "work")]
+    pub workload: String,
     pub count: u16,
 }
 
-/// What carries the sessions of members and nodes.
+/// The implementation of the sessions between members and agents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionKind {
-    /// The twin of sessions: light enough for many nodes.
+    /// Simulated sessions, which are cheap enough for many nodes.
     #[default]
-    Twin,
-    /// Production's QUIC over pretended datagrams.
+    #[serde(rename = "Twin")]
+    Simulated,
+    /// The production QUIC code over simulated datagrams.
     Quic,
 }
 
-/// Everything about one run.
+/// The settings of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scenario {
     pub seed: u64,
     pub size: Size,
     pub order: Order,
-    pub carrier: SessionKind,
-    /// For each member, then each node: drift of its clock (millionths), how far its wall clock is off (ms).
+    #[serde(rename = "carrier")]
+    pub sessions: SessionKind,
+    /// For each member, then each node: clock drift in parts per million, and wall clock offset in milliseconds.
     pub clocks: Vec<(i32, i64)>,
-    /// Microseconds that a packet, and a write or sync, takes on average.
+    /// Mean latency of a packet, and of a disk write or sync.
     pub network_micros: u64,
     pub disk_micros: u64,
-    pub temper: FailureRates,
-    pub crews: Vec<ClientGroup>,
+    #[serde(rename = "temper")]
+    pub failure_rates: FailureRates,
+    #[serde(rename = "crews")]
+    pub client_groups: Vec<ClientGroup>,
     /// Milliseconds between two calls of a client, on average.
     pub pause: u64,
-    /// Milliseconds of processor time that a pod asks for: what of it fits on a node.
+    /// The CPU request of each pod, in millicores.
     pub pod_millis: u64,
     /// Bytes after which a segment of the log is closed.
     pub segment_bytes: u64,
-    /// The last member keeps its log within about so many bytes, and so must be sent snapshots.
+    /// The approximate retention limit of the last member's log. It causes snapshot transfers.
     pub keep_bytes: Option<u64>,
-    /// Events kept in memory for watchers: what lies before is read from the log.
+    /// The number of events kept in memory for watchers. Older events are read from the log.
     pub ring_events: usize,
     /// Entries after which a member makes a checkpoint, if there are no more objects than that.
     pub checkpoint_entries: u64,
     pub plan: Plan,
-    /// What must happen beside what every run promises.
+    /// Bounds on the coverage counters.
     pub expected: Vec<Expectation>,
-    /// The past of a real cluster with which it begins; it does not fit into a scenario file.
+    /// The backup that the run starts from. A scenario file does not contain it.
     #[serde(skip)]
     pub from: Option<Backup>,
 }
 
 impl Scenario {
-    /// What the cluster calls the node of this number, from 1 on.
+    /// Whether the run needs log endpoints and log watchers.
+    pub(crate) fn uses_log_endpoints(&self) -> bool {
+        self.size.members_only() || self.client_groups.iter().any(|group| group.workload == LOG_WORKLOAD)
+    }
+
+    /// The name of the Node with this number, counted from 1.
     pub(crate) fn node(&self, number: u16) -> String {
-        let seat = self.from.as_ref().and_then(|backup| backup.seat(number));
-        seat.map_or_else(|| format!("n{number}"), |seat| seat.name.clone())
+        let backup_node = self.from.as_ref().and_then(|backup| backup.backup_node(number));
+        backup_node.map_or_else(|| format!("n{number}"), |backup_node| backup_node.name.clone())
     }
 }
 
 impl fmt::Display for Scenario {
-    /// The scenario as a file that `Sheet::read` reads.
+    /// Writes the format that `ScenarioFile::read` parses.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Size { members, nodes, span: storm } = self.size;
-        writeln!(f, "members {members}\nnodes {nodes}\nfor {}", span(storm))?;
+        let Size { members, nodes, span: fault_phase } = self.size;
+        writeln!(f, "members {members}\nnodes {nodes}\nfor {}", span(fault_phase))?;
         writeln!(f, "order {}", if self.order == Order::Fifo { "fifo" } else { "random" })?;
-        writeln!(f, "sessions {}", if self.carrier == SessionKind::Quic { "quic" } else { "twin" })?;
+        writeln!(f, "sessions {}", if self.sessions == SessionKind::Quic { "quic" } else { "twin" })?;
         writeln!(f, "network {}us\ndisk {}us\npause {}", self.network_micros, self.disk_micros, span(self.pause))?;
         writeln!(f, "pod {}m\nsegment {}", self.pod_millis, self.segment_bytes)?;
         match self.keep_bytes {
@@ -90,7 +103,7 @@ impl fmt::Display for Scenario {
             None => writeln!(f, "keep all")?,
         }
         writeln!(f, "ring {}\ncheckpoint {}", self.ring_events, self.checkpoint_entries)?;
-        let FailureRates { pull_millis, work_millis, failing, crashing } = self.temper;
+        let FailureRates { pull_millis, work_millis, failing, crashing } = self.failure_rates;
         let (pull, work) = (span(pull_millis), span(work_millis));
         writeln!(f, "machine pull {pull} work {work} failing {failing} crashing {crashing}")?;
         writeln!(f, "clocks right")?;
@@ -99,7 +112,7 @@ impl fmt::Display for Scenario {
             let (letter, number) = if at < members { ("m", at + 1) } else { ("n", at + 1 - members) };
             writeln!(f, "clock {letter}{number} drift {drift} off {off}")?;
         }
-        self.crews.iter().try_for_each(|crew| writeln!(f, "clients {} {}", crew.count, crew.work))?;
+        self.client_groups.iter().try_for_each(|group| writeln!(f, "clients {} {}", group.count, group.workload))?;
         if self.plan.is_empty() {
             writeln!(f, "faults none")?;
         }

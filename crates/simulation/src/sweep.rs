@@ -1,24 +1,23 @@
-//! Many seeds of whole clusters, each in a fresh thread; a line a run, and the story of the first that breaks a promise. It chooses
-//! nothing: the sheet and the seed do.
+//! Runs many seeds in parallel, each in a new thread, and reports the failures.
 use super::minimize::minimize;
 use super::report::text;
 use super::report::timeline;
-use super::run::{Run, run as run_one};
+use super::run::{Capture, Run, run_scenario};
 use super::scenario::Scenario;
 use super::scenario::file::ScenarioFile;
 use crate::adapters::disk::Files;
 use crate::evidence::log::Violation;
-use crate::members_only::run::Keep;
-use crate::members_only::sweep::{each, first_difference};
 use crate::world::clock::Nanos;
 use crate::world::log_capture::Wanted;
+use crate::world::trace::Trace;
 use crate::world::watchdog::{fresh, fresh_telling};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// What to simulate.
+/// The settings of a sweep.
 #[derive(Clone)]
 pub struct Options {
     pub seeds: u64,
@@ -27,14 +26,14 @@ pub struct Options {
     pub threads: usize,
     /// Runs each seed a second time and compares the digests.
     pub twice: bool,
-    /// Ends after so many failures.
+    /// Stops after this number of failures.
     pub failures_max: usize,
     /// Looks for the smallest scenario that still fails.
     pub minimize: bool,
-    /// Leaves behind what the members have on their disks, and the run as a page: of the first run that fails, or else of the last.
-    pub leave: bool,
-    pub sheet: ScenarioFile,
-    /// The command that repeats this, save the seed.
+    /// Saves the members' files and the timeline of the first failed run, or else of the last run.
+    pub save_artifacts: bool,
+    pub settings: ScenarioFile,
+    /// The command that repeats the sweep, without `--runs` and `--seed`.
     pub command: String,
 }
 
@@ -47,70 +46,71 @@ impl Default for Options {
             twice: false,
             failures_max: 1,
             minimize: false,
-            leave: false,
-            sheet: ScenarioFile::default(),
+            save_artifacts: false,
+            settings: ScenarioFile::default(),
             command: "rutter simulate".into(),
         }
     }
 }
 
-/// What is told while seeds run.
+/// A notification from a running sweep.
 #[derive(Clone, Copy, Debug)]
-pub enum Told<'a> {
-    /// The line of a run, or the story of one that failed.
+pub enum Progress<'a> {
+    /// The summary line of a run, or the report of a failure.
     Line(&'a str),
-    /// How far something is that takes long.
-    Meanwhile(&'a str),
-    /// What the run leaves behind that counts for most so far, as soon as it is known: what comes after may take long, and be ended.
-    Left(&'a Left),
-    /// Less that fails as this seed does, as a scenario file, each time when there is less again.
-    Smaller(u64, &'a str),
+    /// The status of a long operation.
+    Status(&'a str),
+    /// The artifacts of the most relevant run so far. They are sent at once, because the sweep may be interrupted.
+    Artifacts(&'a Artifacts),
+    /// A failed seed and a smaller scenario file for it. Sent after each reduction.
+    Minimized(u64, &'a str),
 }
 
-impl fmt::Display for Told<'_> {
+impl fmt::Display for Progress<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Line(text) | Self::Meanwhile(text) => f.write_str(text),
-            Self::Left(left) => write!(f, "seed {}: what it leaves behind is known", left.seed),
-            Self::Smaller(seed, _) => write!(f, "there is less that fails as seed {seed} does"),
+            Self::Line(text) | Self::Status(text) => f.write_str(text),
+            Self::Artifacts(artifacts) => write!(f, "seed {}: artifacts are ready", artifacts.seed),
+            Self::Minimized(seed, _) => write!(f, "seed {seed}: found a smaller failing scenario"),
         }
     }
 }
 
-type Progress<'a> = &'a (dyn Fn(Told<'_>) + Sync);
+type OnProgress<'a> = &'a (dyn Fn(Progress<'_>) + Sync);
 
-/// How many looks of the watchdog pass between two words of how far a run is.
-const LOOKS_A_WORD: u32 = 2;
+/// The number of watchdog checks between two status messages.
+const CHECKS_PER_STATUS: u32 = 2;
 
 /// A seed that failed.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Failure {
     pub violations: Vec<Violation>,
-    /// Everything there is to tell of it.
-    pub story: String,
-    /// What fails the same way with less, as a scenario file, and its seed.
+    /// The text report.
+    #[serde(rename = "story")]
+    pub text_report: String,
+    /// The seed and the scenario file of the minimized failure.
     pub minimal: Option<(u64, String)>,
 }
 
-/// What one run left behind.
+/// The files that one run produces.
 #[derive(Clone, Debug)]
-pub struct Left {
+pub struct Artifacts {
     pub seed: u64,
     pub failed: bool,
     /// By member and file.
     pub disks: BTreeMap<String, Files>,
-    /// The run as a page that works without a network.
+    /// The timeline, as a self-contained HTML page.
     pub page: String,
 }
 
-impl Left {
-    /// Whether a run counts for more than another: one that failed, of those the first, else the last. Given are seed and failure.
-    fn better((seed, failed): (u64, bool), (than, fails): (u64, bool)) -> bool {
+impl Artifacts {
+    /// Whether the first run is more relevant than the second. The lowest failed seed wins, or else the highest seed.
+    fn is_more_relevant((seed, failed): (u64, bool), (than, fails): (u64, bool)) -> bool {
         if fails { failed && seed < than } else { failed || seed > than }
     }
 }
 
-/// What many seeds gave.
+/// The totals and failures of a sweep.
 #[derive(Clone, Debug, Default, serde::Serialize)]
 pub struct Report {
     pub seeds: u64,
@@ -120,11 +120,12 @@ pub struct Report {
     pub failures: BTreeMap<u64, Failure>,
     /// The digest of each seed's trace.
     pub traces: BTreeMap<u64, String>,
-    /// How often each kind of thing happened: a kind that never does is not tested.
-    pub sometimes: BTreeMap<String, u64>,
-    /// If it was asked for.
+    /// Coverage counters, summed over all runs.
+    #[serde(rename = "sometimes")]
+    pub coverage: BTreeMap<String, u64>,
+    /// Present if the options ask for artifacts.
     #[serde(skip)]
-    pub left: Option<Left>,
+    pub artifacts: Option<Artifacts>,
 }
 
 impl Report {
@@ -146,8 +147,8 @@ impl Report {
         self.virtual_millis += run.time / 1_000_000;
         self.steps += run.steps;
         self.traces.insert(seed, digest(run));
-        for (what, count) in &run.sometimes {
-            *self.sometimes.entry((*what).to_owned()).or_insert(0) += count;
+        for (what, count) in &run.coverage {
+            *self.coverage.entry((*what).to_owned()).or_insert(0) += count;
         }
     }
 }
@@ -157,11 +158,7 @@ impl fmt::Display for Report {
         let failed: Vec<String> = self.failures.keys().map(u64::to_string).collect();
         let failed = if failed.is_empty() { "none failed".into() } else { format!("failed: {}", failed.join(", ")) };
         let (seeds, virtual_seconds) = (self.seeds, self.virtual_millis / 1_000);
-        write!(
-            f,
-            "{seeds} whole clusters, {failed}; {virtual_seconds} virtual s, {} steps, {} faults",
-            self.steps, self.faults
-        )
+        write!(f, "{seeds} runs, {failed}; {virtual_seconds} virtual s, {} steps, {} faults", self.steps, self.faults)
     }
 }
 
@@ -171,61 +168,62 @@ fn digest(run: &Run) -> String {
 
 /// Runs one scenario in a thread of its own.
 #[must_use]
-pub fn in_fresh_thread(scenario: &Scenario, keep: Keep) -> Run {
+pub fn in_fresh_thread(scenario: &Scenario, capture: Capture) -> Run {
     let scenario = scenario.clone();
-    fresh(scenario.seed, move || run_one(&scenario, keep)).unwrap_or_else(|stuck| Run::stuck(&stuck))
+    fresh(scenario.seed, move || run_scenario(&scenario, capture)).unwrap_or_else(|stuck| Run::stuck(&stuck))
 }
 
-/// The same, and says now and then how far it is.
-fn telling(scenario: &Scenario, keep: Keep, progress: Progress) -> Run {
-    let (seed, scenario, looks) = (scenario.seed, scenario.clone(), Cell::new(0));
-    let meanwhile = |time: Nanos| {
-        looks.set(looks.get() + 1);
-        if looks.get() % LOOKS_A_WORD == 0 {
-            progress(Told::Meanwhile(&format!("seed {seed}: {} virtual s so far", time / 1_000_000_000)));
+/// Like `in_fresh_thread`, with periodic status messages.
+fn run_with_status(scenario: &Scenario, capture: Capture, progress: OnProgress) -> Run {
+    let (seed, scenario, checks) = (scenario.seed, scenario.clone(), Cell::new(0));
+    let report_status = |time: Nanos| {
+        checks.set(checks.get() + 1);
+        if checks.get() % CHECKS_PER_STATUS == 0 {
+            progress(Progress::Status(&format!("seed {seed}: {} virtual s so far", time / 1_000_000_000)));
         }
     };
-    fresh_telling(seed, move || run_one(&scenario, keep), &meanwhile).unwrap_or_else(|stuck| Run::stuck(&stuck))
+    fresh_telling(seed, move || run_scenario(&scenario, capture), &report_status)
+        .unwrap_or_else(|stuck| Run::stuck(&stuck))
 }
 
-/// Runs the seeds, and tells how it goes.
+/// Runs the seeds and reports to `progress`.
 #[must_use]
-pub fn run(options: &Options, progress: Progress) -> Report {
+pub fn run(options: &Options, progress: OnProgress) -> Report {
     let report = Mutex::new(Report::default());
-    let kept: Mutex<Option<Left>> = Mutex::new(None);
-    each(options.from_seed, options.seeds, options.threads, &|seed| {
-        let scenario = Scenario::drawn(seed, &options.sheet);
-        let run = telling(&scenario, Keep { disks: options.leave, ..Keep::default() }, progress);
-        if options.leave {
-            keep(&kept, &scenario, &run, progress);
+    let kept: Mutex<Option<Artifacts>> = Mutex::new(None);
+    for_each_seed(options.from_seed, options.seeds, options.threads, &|seed| {
+        let scenario = Scenario::drawn(seed, &options.settings);
+        let run = run_with_status(&scenario, Capture { disks: options.save_artifacts, ..Capture::default() }, progress);
+        if options.save_artifacts {
+            keep_artifacts(&kept, &scenario, &run, progress);
         }
-        progress(Told::Line(&line(seed, &run)));
-        let failure = failure(&scenario, &run, options, progress);
+        progress(Progress::Line(&format_summary(seed, &run)));
+        let failure = analyze_failure(&scenario, &run, options, progress);
         let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
         report.add(seed, &run);
         if let Some(failure) = failure {
-            progress(Told::Line(&failure.story));
+            progress(Progress::Line(&failure.text_report));
             report.failures.insert(seed, failure);
         }
         report.failures.len() < options.failures_max
     });
-    let left = kept.into_inner().unwrap_or_else(PoisonError::into_inner);
-    Report { left, ..report.into_inner().unwrap_or_else(PoisonError::into_inner) }
+    let artifacts = kept.into_inner().unwrap_or_else(PoisonError::into_inner);
+    Report { artifacts, ..report.into_inner().unwrap_or_else(PoisonError::into_inner) }
 }
 
-/// Keeps what the run leaves behind, if it counts for more than what is kept.
-fn keep(kept: &Mutex<Option<Left>>, scenario: &Scenario, run: &Run, progress: Progress) {
+/// Saves the run's artifacts if it is more relevant than the saved run.
+fn keep_artifacts(kept: &Mutex<Option<Artifacts>>, scenario: &Scenario, run: &Run, progress: OnProgress) {
     let (seed, failed) = (scenario.seed, !run.violations.is_empty());
     let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
-    if kept.as_ref().is_some_and(|other| !Left::better((seed, failed), (other.seed, other.failed))) {
+    if kept.as_ref().is_some_and(|other| !Artifacts::is_more_relevant((seed, failed), (other.seed, other.failed))) {
         return;
     }
-    let left = Left { seed, failed, disks: run.disks.clone(), page: timeline::page(scenario, run) };
-    progress(Told::Left(&left));
-    *kept = Some(left);
+    let artifacts = Artifacts { seed, failed, disks: run.disks.clone(), page: timeline::page(scenario, run) };
+    progress(Progress::Artifacts(&artifacts));
+    *kept = Some(artifacts);
 }
 
-fn line(seed: u64, run: &Run) -> String {
+fn format_summary(seed: u64, run: &Run) -> String {
     let (seconds, millis) = (run.time / 1_000_000_000, run.time / 1_000_000 % 1_000);
     format!(
         "seed={seed} virtual={seconds}.{millis:03}s steps={} faults={} violations={} trace={}",
@@ -236,67 +234,119 @@ fn line(seed: u64, run: &Run) -> String {
     )
 }
 
-/// What is to be told of a run that broke something, or did not repeat itself.
-fn failure(scenario: &Scenario, run: &Run, options: &Options, progress: Progress) -> Option<Failure> {
+/// Builds the report of a run that violated an invariant or was not deterministic.
+fn analyze_failure(scenario: &Scenario, run: &Run, options: &Options, progress: OnProgress) -> Option<Failure> {
     if run.violations.is_empty() && !options.twice {
         return None;
     }
     for violation in &run.violations {
         let Violation { invariant, found } = violation;
-        progress(Told::Meanwhile(&format!(
-            "seed {} broke `{invariant}`: {found}; it is run again for its story",
+        progress(Progress::Status(&format!(
+            "seed {} violated `{invariant}`: {found}; running it again to capture logs",
             scenario.seed
         )));
     }
-    // The second run is the proof that it repeats itself, and tells what was logged.
-    let told = match run.steps {
-        // It came to no end, and would not again.
+    // The second run checks determinism and captures the log lines.
+    let rerun = match run.steps {
+        // The run hung, and would hang again.
         0 => run.clone(),
-        _ => telling(scenario, Keep { records: Wanted::Ours, ..Keep::default() }, progress),
+        _ => run_with_status(scenario, Capture { records: Wanted::Ours, ..Capture::default() }, progress),
     };
     let mut violations = run.violations.clone();
-    if let Some(parting) = run.trace.parting(&told.trace) {
-        let trace = |keep| in_fresh_thread(scenario, keep).trace;
-        violations.push(Violation::new("deterministic", first_difference(Keep::default(), parting, trace)));
+    if let Some(parting) = run.trace.parting(&rerun.trace) {
+        let trace = |capture| in_fresh_thread(scenario, capture).trace;
+        violations.push(Violation::new("deterministic", first_difference(Capture::default(), parting, trace)));
     }
-    let (first, run_of) = (violations.first()?.invariant.clone(), scenario.seed);
-    let mut story = text::tell(scenario, &violations, &told, &options.command);
+    let (first, failed_seed) = (violations.first()?.invariant.clone(), scenario.seed);
+    let mut text_report = text::format_failure(scenario, &violations, &rerun, &options.command);
     let mut minimal = None;
     if options.minimize && !run.violations.is_empty() {
-        progress(Told::Line(&format!("{story}\n\nlooking for less that breaks `{first}` too")));
-        let smaller = |says: &str, scenario: &Scenario| {
-            progress(Told::Line(says));
-            progress(Told::Smaller(run_of, &kept(scenario, &first)));
+        progress(Progress::Line(&format!("{text_report}\n\nsearching for a smaller scenario that violates `{first}`")));
+        let smaller = |summary: &str, scenario: &Scenario| {
+            progress(Progress::Line(summary));
+            progress(Progress::Minimized(failed_seed, &format_scenario_file(scenario, &first)));
         };
         let broken = |scenario: &Scenario| {
-            let run = telling(scenario, Keep::default(), progress);
+            let run = run_with_status(scenario, Capture::default(), progress);
             run.violations.into_iter().map(|violation| violation.invariant).collect()
         };
         let found = minimize(scenario, &first, &broken, &smaller);
-        story = format!(
+        text_report = format!(
             "minimized: {}\nas a scenario file, with seed {}:\n{}",
-            found.says, found.scenario.seed, found.scenario
+            found.summary, found.scenario.seed, found.scenario
         );
-        minimal = Some((found.scenario.seed, kept(&found.scenario, &first)));
+        minimal = Some((found.scenario.seed, format_scenario_file(&found.scenario, &first)));
     }
-    Some(Failure { violations, story, minimal })
+    Some(Failure { violations, text_report, minimal })
 }
 
-/// A scenario as a file of its own: the first line names the seed and what broke.
-fn kept(scenario: &Scenario, broken: &str) -> String {
+/// Formats a scenario file whose first line names the seed and the violated invariant.
+fn format_scenario_file(scenario: &Scenario, broken: &str) -> String {
     let from = scenario.from.as_ref().map(|backup| format!("# It begins with a backup (--from): {backup}\n"));
     format!("# seed {}: {broken}\n{}{scenario}", scenario.seed, from.unwrap_or_default())
+}
+
+/// Calls `work` for each seed, on `threads` threads, until a call returns false.
+pub(crate) fn for_each_seed(from: u64, seeds: u64, threads: usize, work: &(dyn Fn(u64) -> bool + Sync)) {
+    let (taken, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let take = || {
+        while !stop.load(Ordering::Relaxed) {
+            let number = taken.fetch_add(1, Ordering::Relaxed);
+            // Seeds do not wrap around.
+            let Some(seed) = from.checked_add(number).filter(|_| number < seeds) else { return };
+            stop.fetch_or(!work(seed), Ordering::Relaxed);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 1..threads.max(1) {
+            scope.spawn(take);
+        }
+        take();
+    });
+}
+
+/// Describes the first trace event that differs between two more runs, starting where two earlier runs diverged.
+fn first_difference(capture: Capture, parting: u64, run: impl Fn(Capture) -> Trace) -> String {
+    let capture = Capture { window: Some(parting), ..capture };
+    let (one, two) = (run(capture), run(capture));
+    let mut pairs = one.windowed().iter().zip(two.windowed());
+    match pairs.find(|(a, b)| a != b) {
+        Some((a, b)) => format!("the runs diverge at: {a} | {b}"),
+        None => {
+            let events = one.windowed().len();
+            format!("two runs diverged after event {parting}, two more agreed there for {events} events")
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     #[test]
     fn what_is_kept_names_its_seed_and_is_read_again() {
         let scenario = Scenario::drawn(7, &ScenarioFile::default());
-        let text = kept(&scenario, "calm");
+        let text = format_scenario_file(&scenario, "calm");
         assert_eq!(text.lines().next(), Some("# seed 7: calm"));
-        assert_eq!(Scenario::drawn(7, &ScenarioFile::read(&text).expect("it can be read")), scenario);
+        assert_eq!(Scenario::drawn(7, &ScenarioFile::read(&text).expect("the input is valid")), scenario);
+    }
+
+    #[test]
+    fn every_seed_is_taken_once_and_none_comes_behind_the_last() {
+        let taken = |from, seeds| {
+            let all = Mutex::new(Vec::new());
+            for_each_seed(from, seeds, 3, &|seed| {
+                all.lock().expect("no panic").push(seed);
+                true
+            });
+            let all = all.into_inner().expect("no panic");
+            let once: BTreeSet<u64> = all.iter().copied().collect();
+            assert_eq!(once.len(), all.len());
+            once.into_iter().collect::<Vec<_>>()
+        };
+        assert_eq!(taken(5, 4), [5, 6, 7, 8]);
+        assert_eq!(taken(u64::MAX - 1, 2), [u64::MAX - 1, u64::MAX]);
+        assert_eq!(taken(u64::MAX, 9), [u64::MAX]);
     }
 }

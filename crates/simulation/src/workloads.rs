@@ -1,5 +1,5 @@
-//! What is asked of a whole cluster, a kind of work a file: clients that do one thing again and again, all in the same few places. They
-//! count what they were told and check nothing: that is for the invariants.
+//! The list of workloads. The clients of a workload repeat one kind of operation on a few shared objects. They record
+//! the responses, and the invariants check them.
 mod autoscaling;
 mod budgets;
 mod counters;
@@ -8,8 +8,8 @@ mod drain;
 mod jobs;
 mod leases;
 mod lists;
-pub mod log;
-pub mod log_watch;
+pub(crate) mod log;
+pub(crate) mod log_watch;
 mod namespaces;
 mod past;
 mod ports;
@@ -25,8 +25,8 @@ pub(crate) use worker::LEASE;
 pub use worker::Work;
 pub(crate) use worker::{Counts, NAMESPACES, Worker};
 
-/// All kinds. A new one goes to the end: what an old seed draws does not change then.
-pub const ALL: [&Work; 15] = [
+/// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
+pub const ALL: [&Work; 16] = [
     &rollouts::WORK,
     &counters::WORK,
     &leases::WORK,
@@ -42,30 +42,34 @@ pub const ALL: [&Work; 15] = [
     &budgets::WORK,
     &ports::WORK,
     &verbs::WORK,
+    &log::WORK,
 ];
 
-/// The work that every drawn run has.
+/// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
-/// The kind of this name.
+/// Looks up a workload by name.
 ///
 /// # Errors
-/// The names there are.
+/// If the name is unknown. The error lists the valid names.
 pub fn find(name: &str) -> Result<&'static Work, String> {
     let names = || ALL.map(|work| work.name).join(", ");
-    ALL.into_iter().find(|work| work.name == name).ok_or_else(|| format!("there is no work `{name}`: {}", names()))
+    ALL.into_iter()
+        .find(|work| work.name == name)
+        .ok_or_else(|| format!("there is no workload `{name}`: use one of {}", names()))
 }
 
 impl Worker {
-    /// When all is calm: opens all nodes, and sees to it that there is something that must run. True if it could.
-    pub(crate) async fn leave_something(&mut self) -> bool {
+    /// Prepares the convergence check: uncordons all nodes, ensures that a Deployment exists, and removes the
+    /// workloads' obstacles. Returns whether all writes succeeded.
+    pub(crate) async fn prepare_convergence(&mut self) -> bool {
         for node in 1..=self.nodes {
             if self.cordon(node, false).await != Some(200) {
                 return false;
             }
         }
         let namespace = self.namespace(NAMESPACES[0]).await;
-        // It may be there, and it may be on its way out: then there is nothing to be made in yet.
+        // The namespace may exist already. If it is terminating, the next create fails and the caller retries.
         matches!(namespace, Some(201 | 409))
             && matches!(rollouts::something(self).await, Some(201 | 409))
             && namespaces::let_go(self).await

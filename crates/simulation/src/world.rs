@@ -10,7 +10,7 @@ pub(crate) mod watchdog;
 
 use crate::world::clock::{Clock, Nanos};
 use crate::world::random::Stream;
-use crate::world::trace::{Line, Node, Trace};
+use crate::world::trace::{Node, Trace};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
@@ -324,14 +324,6 @@ impl World {
         body(&mut lock(&self.0).trace)
     }
 
-    /// The last events of a node.
-    #[must_use]
-    pub fn last_lines(&self, node: Node, count: usize) -> Vec<Line> {
-        let core = lock(&self.0);
-        let lines: Vec<Line> = core.trace.last_of(node).copied().collect();
-        lines[lines.len().saturating_sub(count)..].to_vec()
-    }
-
     /// The tasks that panicked so far.
     #[must_use]
     pub fn panics(&self) -> Vec<Panicked> {
@@ -436,7 +428,7 @@ impl Core {
 
     /// The next task to run; those of paused nodes are set aside.
     fn pick(&mut self) -> Option<u64> {
-        self.ready.extend(std::mem::take(&mut *lock(&self.woken)));
+        self.ready.extend(lock(&self.woken).drain(..));
         while !self.ready.is_empty() {
             let at = match self.order {
                 Order::Fifo => 0,

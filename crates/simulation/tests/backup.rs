@@ -1,43 +1,43 @@
-//! Runs that begin at a backup: with a log from its beginning on, and with one whose beginning was taken away. What judges other runs judges
-//! these, and finds what is wrong in them.
+//! Runs that start from a backup, with a complete log and with one that retention has shortened. The invariants also
+//! detect errors in such runs.
 use api::watch_event::EventType;
 use simulation::adapters::disk::Files;
 use simulation::invariants;
-use simulation::whole::{Backup, Run, Scenario, ScenarioFile, in_fresh_thread};
+use simulation::{Backup, Run, Scenario, ScenarioFile, in_fresh_thread};
 use std::sync::Arc;
 use store::disk::memory::MemoryDisk;
 
-fn sail(seed: u64, sheet: &ScenarioFile) -> Run {
-    let keep = simulation::Keep { disks: true, ..simulation::Keep::default() };
-    let run = in_fresh_thread(&Scenario::drawn(seed, sheet), keep);
+fn run_passing(seed: u64, settings: &ScenarioFile) -> Run {
+    let keep = simulation::Capture { disks: true, ..simulation::Capture::default() };
+    let run = in_fresh_thread(&Scenario::drawn(seed, settings), keep);
     assert!(run.violations.is_empty(), "{:?}", run.violations);
     run
 }
 
-fn calm(mut sheet: ScenarioFile) -> ScenarioFile {
-    sheet.draw_from("none").expect("none is a word");
-    sheet
+fn without_faults(mut settings: ScenarioFile) -> ScenarioFile {
+    settings.draw_from("none").expect("the scenario is valid");
+    settings
 }
 
 fn backup(files: &Files) -> Result<Backup, String> {
     let disk = MemoryDisk::from(files.iter().cloned().collect::<std::collections::BTreeMap<_, _>>());
-    Backup::read(&store::replay::open(Arc::new(disk)).map_err(|why| why.to_string())?)
+    Backup::read(&store::replay::open(Arc::new(disk)).map_err(|error| error.to_string())?)
 }
 
 #[test]
 fn a_past_goes_on_with_its_beginning_and_without() {
     let text = "nodes 2\nfor 20s\nsegment 4096\nkeep 16384\nclients 2 rollouts\nclients 1 counters\n";
-    let sheet = ScenarioFile::read(text).expect("a sheet");
-    let before = sail(5, &calm(sheet.clone()));
+    let settings = ScenarioFile::read(text).expect("the scenario is valid");
+    let before = run_passing(5, &without_faults(settings.clone()));
     let revision = before.evidence.members.reference.events.last().expect("much happened").revision.0;
-    for (member, whole) in [("m1", true), ("m3", false)] {
-        let run = sail(6, &sheet.clone().from(backup(&before.disks[member]).expect("a backup")));
+    for (member, complete) in [("m1", true), ("m3", false)] {
+        let run = run_passing(6, &settings.clone().from(backup(&before.disks[member]).expect("a backup")));
         let reference = &run.evidence.members.reference;
         let (found, begun) = reference.begun;
-        assert_eq!((found == 0, begun == 0), (whole, whole), "{member}");
-        assert!(begun <= revision, "what is known to be committed and more: {begun} of {revision}");
+        assert_eq!((found == 0, begun == 0), (complete, complete), "{member}");
+        assert!(begun <= revision, "the backup starts at revision {begun}, after {revision}");
         let newest = reference.events.last().expect("it goes on").revision.0;
-        assert!(newest > revision && !run.evidence.deeds.is_empty(), "{member} goes on from {revision} to {newest}");
+        assert!(newest > revision && !run.evidence.commands.is_empty(), "{member} goes on from {revision} to {newest}");
         assert!(run.evidence.members.logs.iter().all(|log| !log.records.is_empty()), "every member shows its log");
         let uids: std::collections::BTreeSet<_> = reference
             .events
@@ -57,10 +57,13 @@ fn a_past_goes_on_with_its_beginning_and_without() {
 #[test]
 fn what_is_no_backup_is_refused() {
     assert!(backup(&Vec::new()).expect_err("nothing is there").contains("0 nodes"));
-    let run = sail(5, &calm(ScenarioFile::read("nodes 1\nfor 2s\nclients 1 counters\n").expect("a sheet")));
+    let run = run_passing(
+        5,
+        &without_faults(ScenarioFile::read("nodes 1\nfor 2s\nclients 1 counters\n").expect("the scenario is valid")),
+    );
     let mut files = run.disks["m1"].clone();
     let (_, bytes) = files.iter_mut().max_by_key(|(_, bytes)| bytes.len()).expect("a log");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    assert!(backup(&files).is_err(), "damage is not a past");
+    assert!(backup(&files).is_err(), "a damaged log is refused");
 }

@@ -1,13 +1,12 @@
-//! Each kind of fault does something: the same seed with that one fault ends elsewhere than without it. What it does rightly is for the
-//! invariants.
+//! Each fault kind has an effect: the same seed ends differently with the fault than without it.
 use simulation::faults;
-use simulation::whole::{Scenario, ScenarioFile, in_fresh_thread};
+use simulation::{Scenario, ScenarioFile, in_fresh_thread};
 
-const SITE: &str = "members 3\nnodes 2\nfor 5s\norder fifo\nnetwork 1ms\ndisk 100us\npause 100ms\nsegment 16384\nkeep all\n\
+const SETTINGS: &str = "members 3\nnodes 2\nfor 5s\norder fifo\nnetwork 1ms\ndisk 100us\npause 100ms\nsegment 16384\nkeep all\n\
     machine pull 50ms work 5ms failing 0 crashing 0\nclocks right\nclients 3 rollouts\nclients 1 counters\n";
 
-/// Whom it meets here, and how strongly.
-fn meets(kind: &str) -> &'static str {
+/// The targets and the amount to use for a kind.
+fn arguments(kind: &str) -> &'static str {
     match kind {
         "stop" | "crash" | "pause" | "suspend" | "isolate" | "stall" | "replace" | "misdirect" | "lie" => "m1",
         "rot" => "m1 8",
@@ -22,33 +21,33 @@ fn meets(kind: &str) -> &'static str {
         "fill" => "m1 100",
         "jump" => "m1 60000",
         "power-loss" | "blackout" | "dull" => "",
-        other => panic!("say here whom `{other}` meets"),
+        other => panic!("add arguments for the fault `{other}` here"),
     }
 }
 
-/// What became of the run, but for its own clockwork: messages, what processes did, containers, watches, and the last state.
+/// Summarizes the observable result of a run: messages, process events, containers, watches and the final state.
 fn outcome(kind: Option<&str>) -> String {
-    let carrier = if kind.is_some_and(|kind| kind != "migrate") { "twin" } else { "quic" };
-    let fault = kind.map(|kind| format!("at 0s for 4s {kind} {}", meets(kind)));
-    run(carrier, fault.as_deref().unwrap_or("faults none"))
+    let sessions = if kind.is_some_and(|kind| kind != "migrate") { "twin" } else { "quic" };
+    let fault = kind.map(|kind| format!("at 0s for 4s {kind} {}", arguments(kind)));
+    run(sessions, fault.as_deref().unwrap_or("faults none"))
 }
 
-fn run(carrier: &str, faults: &str) -> String {
-    let text = format!("{SITE}sessions {carrier}\n{faults}\n");
-    let sheet = ScenarioFile::read(&text).unwrap_or_else(|why| panic!("{text}: {why}"));
-    let run = in_fresh_thread(&Scenario::drawn(1, &sheet), simulation::Keep::default());
+fn run(sessions: &str, faults: &str) -> String {
+    let text = format!("{SETTINGS}sessions {sessions}\n{faults}\n");
+    let settings = ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{text}: {error}"));
+    let run = in_fresh_thread(&Scenario::drawn(1, &settings), simulation::Capture::default());
     assert!(run.violations.is_empty(), "{faults}: {:?}", run.violations);
-    let whole = &run.evidence;
-    let connections: Vec<u32> = whole.watches.iter().map(|watch| watch.connections).collect();
-    let state = whole.members.reference.at(u64::MAX).hash();
-    format!("{:?} {} {} {connections:?} {state:?}", run.messages, whole.marks.len(), whole.lives.len())
+    let evidence = &run.evidence;
+    let connections: Vec<u32> = evidence.watches.iter().map(|watch| watch.connections).collect();
+    let state = evidence.members.reference.at(u64::MAX).hash();
+    format!("{:?} {} {} {connections:?} {state:?}", run.messages, evidence.process_events.len(), evidence.lives.len())
 }
 
 #[test]
 fn each_kind_changes_what_happens() {
-    let (twin, quic) = (run("twin", "faults none"), outcome(None));
-    assert_eq!(twin, run("twin", "faults none"), "a run repeats itself");
-    let without = |kind: &str| if kind == "migrate" { &quic } else { &twin };
+    let (simulated, quic) = (run("twin", "faults none"), outcome(None));
+    assert_eq!(simulated, run("twin", "faults none"), "a run repeats itself");
+    let without = |kind: &str| if kind == "migrate" { &quic } else { &simulated };
     let idle: Vec<&str> =
         faults::ALL.iter().map(|fault| fault.name).filter(|kind| outcome(Some(kind)) == *without(kind)).collect();
     assert!(idle.is_empty(), "these do nothing: {idle:?}");

@@ -1,12 +1,11 @@
 //! The simulator finds injected bugs.
 use api::injected_bugs::Bug;
-use simulation::find_bug::find;
-use simulation::whole::ScenarioFile;
+use simulation::find_bug::{find, scenario_for};
 
-/// Seeds that are tried from that of the table on: where the code has changed since, a later one finds it.
+/// The number of seeds to try. The seed that finds a bug shifts when the code changes.
 const SEEDS: u64 = 60;
 
-/// Fewer of them would not be a proof.
+/// The table must have a seed for at least this number of bugs.
 const FOUND_MIN: usize = 25;
 
 /// The seed that the table names for a bug; `None` where it says that none was found.
@@ -22,6 +21,23 @@ fn seed(page: &str, bug: Bug) -> Option<u64> {
 }
 
 #[test]
+fn the_log_workload_finds_the_bugs_of_consensus() {
+    for bug in [Bug::AcknowledgesBeforeFlush, Bug::SkipsSync, Bug::ForgetsVotes, Bug::FoldsTwice, Bug::ReadsLocally] {
+        let (settings, start) = (scenario_for(bug), rt::now());
+        let found = find(Some(bug), &settings, 1, SEEDS, 1).unwrap_or_else(|| panic!("{bug:?} was not found"));
+        println!(
+            "{}: seed {} after {:?}: {}",
+            bug.name(),
+            found.seed,
+            rt::now().since(start),
+            found.violation.invariant
+        );
+        let without_bug = find(None, &settings, found.seed, 1, 1);
+        assert!(without_bug.is_none(), "the seed also fails without {bug:?}: {without_bug:?}");
+    }
+}
+
+#[test]
 #[ignore = "takes minutes: run `scripts/find-bugs again`"]
 fn every_documented_bug_is_found() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/simulation.md");
@@ -30,7 +46,7 @@ fn every_documented_bug_is_found() {
     assert!(wanted.len() >= FOUND_MIN, "the table finds {} only", wanted.len());
     let mut missed = Vec::new();
     for (bug, from) in wanted {
-        match find(Some(bug), &ScenarioFile::default(), from, SEEDS, 2) {
+        match find(Some(bug), &scenario_for(bug), from, SEEDS, 2) {
             Some(found) => println!("{}: seed {}: {}", bug.name(), found.seed, found.violation.invariant),
             None => missed.push(bug.name()),
         }

@@ -1,15 +1,15 @@
-//! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+//! The crate's integration tests. They share one executable to save link time.
 #[path = "../../node/tests/addresses.rs"]
 mod addresses;
-mod alike;
 mod backup;
+mod clusters;
 mod disks;
 mod docs;
 mod faults;
 mod injected_bugs;
+mod log;
+mod member_equivalence;
 mod pod_network;
-mod sweep;
-mod whole;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,14 +1,13 @@
-//! `rutter simulate`: clusters in one thread each, under faults, a seed a cluster: the whole cluster, or with `--nodes 0` members alone.
-//! Fails if a promise is broken.
+//! `rutter simulate`: runs one simulated cluster for each seed, under faults. Fails if a run violates an invariant.
 use crate::commands::replay;
 use crate::failure::{Failure, Output};
 use crate::output;
-use simulation::whole::{self, Backup, Scenario, ScenarioFile, Size, Told};
+use simulation::{Backup, Progress, Scenario, ScenarioFile, Size};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Simulate {
-    /// How many runs, a seed each.
+    /// Number of runs. Each run uses the next seed.
     #[arg(long, alias = "seeds", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     runs: u64,
     /// The first seed.
@@ -17,115 +16,119 @@ pub(crate) struct Simulate {
     /// Members of each cluster [default: 3].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     members: Option<u16>,
-    /// Nodes of each cluster [default: 3]; with none, members run alone, without API, controllers, scheduler and agents.
+    /// Nodes of each cluster [default: 3]. With 0, members run without API, controllers and scheduler, and clients
+    /// write straight into the log.
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=3_072))]
     nodes: Option<u16>,
-    /// How long a cluster is under storms, in virtual time [default: 30s].
+    /// Length of the fault phase, in virtual time [default: 30s].
     #[arg(long = "for", value_parser = span)]
     span: Option<u64>,
-    /// Fixes what this file says (simulation/scenarios holds some); the rest is drawn by the seed. What the file expects of a run is not
-    /// expected of one whose size or faults are changed by flags.
+    /// A scenario file (see simulation/scenarios). The seed chooses the settings that the file leaves open. Flags that
+    /// change the size or the faults disable the file's `expect` lines.
     #[arg(long)]
     scenario: Option<PathBuf>,
-    /// Begin with a real cluster's past: the directory of a stopped member, or a copy of it. Its nodes are simulated under their names.
+    /// Start from a real cluster's log: the directory of a stopped member, or a copy of it. The simulated nodes get the
+    /// names of the real ones.
     #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
     from: Option<PathBuf>,
-    /// Draws from these faults only: names with commas, `all` or `none`.
+    /// Use only these faults: names separated by commas, `all` or `none`.
     #[arg(long)]
     faults: Option<String>,
     /// Run each seed twice and compare the traces.
     #[arg(long)]
     twice: bool,
-    /// Go on after the first run that breaks a promise.
+    /// Continue after a run has failed.
     #[arg(long)]
     keep_going: bool,
-    /// Look for a smaller run that breaks the same promise, and keep it as minimal-SEED.txt.
+    /// Search for a smaller scenario that violates the same invariant, and save it as minimal-SEED.txt.
     #[arg(long)]
     minimize: bool,
-    /// Print what the first seed draws, as a scenario file, and run nothing.
+    /// Print the scenario of the first seed and exit.
     #[arg(long)]
     print: bool,
-    /// Leave the members of the first run that fails, or else of the last, behind in this directory: their real logs.
+    /// Save the members' log files in this directory, from the first failed run or else the last run.
     #[arg(long, value_name = "DIR")]
     log: Option<PathBuf>,
-    /// Draw the first run that fails, or else the last, into this file: a page that works without a network.
+    /// Save a timeline as a self-contained HTML page, of the first failed run or else the last run.
     #[arg(long, value_name = "FILE.html")]
     timeline: Option<PathBuf>,
-    /// Cores to use; by itself all.
+    /// Number of parallel runs [default: the number of cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=THREADS_MAX))]
     threads: Option<u16>,
 }
 
-/// More threads than that are of no use to anybody, and a kernel may refuse them.
+/// More threads bring no benefit, and the kernel may refuse them.
 const THREADS_MAX: i64 = 1_024;
 
-/// A word as a shell reads it back.
-fn quoted(word: &Path) -> String {
+/// Quotes a path for the shell, if necessary.
+fn shell_quote(word: &Path) -> String {
     let text = word.display().to_string();
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-,=:+@".contains(letter);
     if !text.is_empty() && text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
-/// Milliseconds, at least a second.
+/// Parses a duration of at least one second into milliseconds.
 fn span(text: &str) -> Result<u64, String> {
     let millis = simulation::scenario::units::millis(text)?;
     if millis < 1_000 { Err("at least 1s".into()) } else { Ok(millis) }
 }
 
 impl Simulate {
-    /// What the scenario file and the flags over it fix.
-    fn sheet(&self) -> Result<ScenarioFile, Failure> {
-        let mut sheet = match &self.scenario {
+    /// Reads the scenario file and overrides its settings with the flags.
+    fn load_scenario(&self) -> Result<ScenarioFile, Failure> {
+        let mut settings = match &self.scenario {
             None => ScenarioFile::default(),
             Some(path) => {
-                let text = std::fs::read_to_string(path).map_err(|why| {
+                let text = std::fs::read_to_string(path).map_err(|error| {
                     Failure::new(
-                        format!("{}: {why}", path.display()),
+                        format!("{}: {error}", path.display()),
                         "name a scenario file, such as one of simulation/scenarios",
                     )
                 })?;
-                let wrong = |why| Failure::new(format!("{}: {why}", path.display()), "mend that line");
+                let wrong = |error| Failure::new(format!("{}: {error}", path.display()), "correct that line");
                 ScenarioFile::read(&text).map_err(wrong)?
             }
         };
-        let Size { members, nodes, span } = sheet.size;
-        sheet.size = Size {
+        let Size { members, nodes, span } = settings.size;
+        settings.size = Size {
             members: self.members.unwrap_or(members),
             nodes: self.nodes.unwrap_or(nodes),
             span: self.span.unwrap_or(span),
         };
         if self.members.is_some() || self.nodes.is_some() || self.span.is_some() || self.faults.is_some() {
-            sheet.expect_nothing();
+            settings.expect_nothing();
         }
         if let Some(names) = &self.faults {
-            sheet.draw_from(names).map_err(|why| Failure::new(why, "mend --faults"))?;
+            settings.draw_from(names).map_err(|error| Failure::new(error, "correct --faults"))?;
         }
         if let Some(dir) = &self.from {
             let (log, shown) = replay::open(dir)?;
-            let unfit = |why| Failure::new(format!("{shown}: {why}"), "give the directory of another member");
-            let backup = Backup::read(&log).map_err(unfit)?;
+            let unusable = |error| Failure::new(format!("{shown}: {error}"), "give the directory of another member");
+            let backup = Backup::read(&log).map_err(unusable)?;
             eprintln!("from {shown}: {backup}");
-            sheet = sheet.from(backup);
+            settings = settings.from(backup);
         }
-        sheet.sound().map_err(|why| Failure::new(why, "mend the scenario, or leave its size as it is"))
+        settings
+            .validate()
+            .map_err(|error| Failure::new(error, "correct the scenario file, or do not override its size"))
     }
 
-    /// The command that runs what a scenario file says, with the same past, save runs and seed.
-    fn again(&self, scenario: &Path) -> String {
-        let mut words = vec!["rutter simulate".to_owned(), format!("--scenario {}", quoted(scenario))];
-        words.extend(self.from.as_deref().map(|dir| format!("--from {}", quoted(dir))));
+    /// The command that runs `scenario` from the same backup, without `--runs` and `--seed`.
+    fn command_for_scenario(&self, scenario: &Path) -> String {
+        let mut words = vec!["rutter simulate".to_owned(), format!("--scenario {}", shell_quote(scenario))];
+        words.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
         words.join(" ")
     }
 
-    /// The command that repeats this, save runs and seed.
+    /// The command that repeats this invocation, without `--runs` and `--seed`.
     fn command(&self) -> String {
         let mut words = vec!["rutter simulate".to_owned()];
-        words.extend(self.scenario.as_deref().map(|path| format!("--scenario {}", quoted(path))));
-        words.extend(self.from.as_deref().map(|dir| format!("--from {}", quoted(dir))));
+        words.extend(self.scenario.as_deref().map(|path| format!("--scenario {}", shell_quote(path))));
+        words.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
         words.extend(self.members.map(|count| format!("--members {count}")));
         words.extend(self.nodes.map(|count| format!("--nodes {count}")));
         words.extend(self.span.map(|span| format!("--for {span}ms")));
-        words.extend(self.faults.as_ref().map(|names| format!("--faults {}", quoted(Path::new(names)))));
+        words.extend(self.faults.as_ref().map(|names| format!("--faults {}", shell_quote(Path::new(names)))));
         words.extend(self.twice.then(|| "--twice".to_owned()));
         words.join(" ")
     }
@@ -134,47 +137,45 @@ impl Simulate {
 pub(crate) fn run(flags: &Simulate, output: Output) -> Result<(), Failure> {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = flags.threads.map_or(cores, usize::from);
-    let sheet = flags.sheet()?;
+    let settings = flags.load_scenario()?;
     if flags.seed.checked_add(flags.runs - 1).is_none() {
-        let what = format!("there are no {} seeds from {} on", flags.runs, flags.seed);
+        let what = format!("{} runs from seed {} exceed the largest seed", flags.runs, flags.seed);
         return Err(Failure::new(what, "give a smaller --seed or fewer --runs"));
     }
-    if sheet.size.nodes == 0 {
-        return members(flags, sheet.size, threads, output);
-    }
     if flags.print {
-        return print(&Scenario::drawn(flags.seed, &sheet), output);
+        return print(&Scenario::drawn(flags.seed, &settings), output);
     }
-    places(flags)?;
-    all(flags, sheet, threads, output)
+    check_output_paths(flags)?;
+    sweep(flags, settings, threads, output)
 }
 
-/// Whether what is to be left behind can be: it would be a pity to find out after the run.
-fn places(flags: &Simulate) -> Result<(), Failure> {
-    if let Some(place) = &flags.log
-        && std::fs::read_dir(place).is_ok_and(|mut inside| inside.next().is_some())
+/// Checks that the output paths are writable, so that the results of a long run are not lost.
+fn check_output_paths(flags: &Simulate) -> Result<(), Failure> {
+    if let Some(directory) = &flags.log
+        && std::fs::read_dir(directory).is_ok_and(|mut inside| inside.next().is_some())
     {
-        let what = format!("{} is there already, and holds something", place.display());
-        return Err(Failure::new(what, "name another directory with --log, or take this one away"));
+        let what = format!("{} exists and is not empty", directory.display());
+        return Err(Failure::new(what, "name another directory with --log, or remove this one"));
     }
-    if let Some(place) = &flags.log {
-        std::fs::create_dir_all(place).map_err(|why| unwritten(place, &why))?;
+    if let Some(directory) = &flags.log {
+        std::fs::create_dir_all(directory).map_err(|error| write_failure(directory, &error))?;
     }
     if flags.minimize {
         let here = Path::new(".");
-        nix::unistd::access(here, nix::unistd::AccessFlags::W_OK).map_err(|why| {
-            let what = format!("minimal-SEED.txt cannot be kept here: {}", std::io::Error::from(why));
+        nix::unistd::access(here, nix::unistd::AccessFlags::W_OK).map_err(|error| {
+            let what =
+                format!("cannot write minimal-SEED.txt in the current directory: {}", std::io::Error::from(error));
             Failure::new(what, "run it in a directory that can be written")
         })?;
     }
     if let Some(page) = &flags.timeline {
-        std::fs::File::options().append(true).create(true).open(page).map_err(|why| unwritten(page, &why))?;
+        std::fs::File::options().append(true).create(true).open(page).map_err(|error| write_failure(page, &error))?;
     }
     Ok(())
 }
 
-fn unwritten(path: &Path, why: &std::io::Error) -> Failure {
-    Failure::new(format!("{}: {why}", path.display()), "name a place that can be written")
+fn write_failure(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::new(format!("{}: {error}", path.display()), "name a path that can be written")
 }
 
 fn print(scenario: &Scenario, output: Output) -> Result<(), Failure> {
@@ -182,123 +183,93 @@ fn print(scenario: &Scenario, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The whole cluster; a line a run.
-fn all(flags: &Simulate, sheet: ScenarioFile, threads: usize, output: Output) -> Result<(), Failure> {
-    let options = whole::Options {
+/// Runs all seeds and prints one line for each.
+fn sweep(flags: &Simulate, settings: ScenarioFile, threads: usize, output: Output) -> Result<(), Failure> {
+    let options = simulation::Options {
         seeds: flags.runs,
         from_seed: flags.seed,
         threads,
         twice: flags.twice,
         failures_max: if flags.keep_going { usize::MAX } else { 1 },
         minimize: flags.minimize,
-        leave: flags.log.is_some() || flags.timeline.is_some(),
-        sheet,
+        save_artifacts: flags.log.is_some() || flags.timeline.is_some(),
+        settings,
         command: flags.command(),
     };
-    let report = simulation::whole::run(&options, &|told| tell(flags, output, told));
+    let report = simulation::run(&options, &|progress| show_progress(flags, output, progress));
     output::print(output, &report.json(), |_| format!("{report}\n"));
-    if let Some(left) = &report.left {
-        leave(flags, left)?;
-        said(flags, left);
+    if let Some(artifacts) = &report.artifacts {
+        save_artifacts(flags, artifacts)?;
+        print_artifact_paths(flags, artifacts);
     }
     for (failed, failure) in &report.failures {
         let Some((seed, minimal)) = &failure.minimal else { continue };
         let path = minimal_path(*failed);
-        std::fs::write(&path, minimal).map_err(|why| unwritten(&path, &why))?;
-        eprintln!("again: {} --runs 1 --seed {seed}", flags.again(&path));
+        std::fs::write(&path, minimal).map_err(|error| write_failure(&path, &error))?;
+        eprintln!("to reproduce: {} --runs 1 --seed {seed}", flags.command_for_scenario(&path));
+    }
+    if report.passed() {
+        return Ok(());
     }
     let failed: Vec<String> = report.failures.keys().map(u64::to_string).collect();
-    verdict(
-        &failed,
-        &format!("see it again with `{} --runs 1 --seed N`, or less of it with --minimize", flags.command()),
-    )
+    let advice = format!("reproduce one with `{} --runs 1 --seed N`; --minimize reduces it", flags.command());
+    Err(Failure::new(format!("seeds that failed: {}", failed.join(", ")), advice))
 }
 
-/// Where less is kept of what fails as this seed does.
+/// The file for the minimized scenario of `seed`.
 fn minimal_path(seed: u64) -> PathBuf {
     format!("minimal-{seed}.txt").into()
 }
 
-/// Says how it goes; what a run that failed leaves behind is written at once, for looking for less may take long and be ended.
-fn tell(flags: &Simulate, output: Output, told: Told<'_>) {
-    let written = match told {
-        Told::Line(line) if output == Output::Text => return output::write(output, &format!("{line}\n")),
-        Told::Line(line) | Told::Meanwhile(line) => return eprintln!("{line}"),
-        Told::Left(left) => leave(flags, left),
-        Told::Smaller(seed, text) => {
+/// Prints progress. Writes artifacts at once, because the user may interrupt a long minimization.
+fn show_progress(flags: &Simulate, output: Output, progress: Progress<'_>) {
+    let written = match progress {
+        Progress::Line(line) if output == Output::Text => return output::write(output, &format!("{line}\n")),
+        Progress::Line(line) | Progress::Status(line) => return eprintln!("{line}"),
+        Progress::Artifacts(artifacts) => save_artifacts(flags, artifacts),
+        Progress::Minimized(seed, text) => {
             let path = minimal_path(seed);
-            std::fs::write(&path, text).map_err(|why| unwritten(&path, &why))
+            std::fs::write(&path, text).map_err(|error| write_failure(&path, &error))
         }
     };
-    if let Err(why) = written {
-        // It is tried again at the end, and fails the command then.
-        eprintln!("{why}");
+    if let Err(error) = written {
+        // The write is repeated at the end, and a failure then fails the command.
+        eprintln!("{error}");
     }
 }
 
-/// Writes what a run left behind to where it was asked for.
-fn leave(flags: &Simulate, left: &whole::Left) -> Result<(), Failure> {
+/// Writes the timeline and the members' logs, if the flags ask for them.
+fn save_artifacts(flags: &Simulate, artifacts: &simulation::Artifacts) -> Result<(), Failure> {
     if let Some(path) = &flags.timeline {
-        std::fs::write(path, &left.page).map_err(|why| unwritten(path, &why))?;
+        std::fs::write(path, &artifacts.page).map_err(|error| write_failure(path, &error))?;
     }
-    let Some(place) = &flags.log else { return Ok(()) };
-    for (member, files) in &left.disks {
-        let folder = place.join(member).join("log");
-        // What another run left there, which failed too and counts for less.
+    let Some(directory) = &flags.log else { return Ok(()) };
+    for (member, files) in &artifacts.disks {
+        let folder = directory.join(member).join("log");
+        // Replace the files of an earlier run of this sweep.
         if folder.exists() {
-            std::fs::remove_dir_all(&folder).map_err(|why| unwritten(&folder, &why))?;
+            std::fs::remove_dir_all(&folder).map_err(|error| write_failure(&folder, &error))?;
         }
-        std::fs::create_dir_all(&folder).map_err(|why| unwritten(&folder, &why))?;
+        std::fs::create_dir_all(&folder).map_err(|error| write_failure(&folder, &error))?;
         for (name, bytes) in files {
             let path = folder.join(name);
-            std::fs::write(&path, bytes).map_err(|why| unwritten(&path, &why))?;
+            std::fs::write(&path, bytes).map_err(|error| write_failure(&path, &error))?;
         }
     }
     Ok(())
 }
 
-/// Says where it is.
-fn said(flags: &Simulate, left: &whole::Left) {
-    let seed = left.seed;
+fn print_artifact_paths(flags: &Simulate, artifacts: &simulation::Artifacts) {
+    let seed = artifacts.seed;
     if let Some(path) = &flags.timeline {
-        eprintln!("seed {seed} is drawn in {}: open it in a browser", path.display());
+        eprintln!("the timeline of seed {seed} is in {}: open it in a browser", path.display());
     }
-    if let Some(place) = &flags.log {
-        let place = place.display();
-        eprintln!("the members of seed {seed} are in {place}: `rutter log --dir {place}/m1` tells what they wrote");
+    if let Some(directory) = &flags.log {
+        let directory = directory.display();
+        eprintln!(
+            "the members' logs of seed {seed} are in {directory}: read one with `rutter log --dir {directory}/m1`"
+        );
     }
-}
-
-fn members(flags: &Simulate, size: Size, threads: usize, output: Output) -> Result<(), Failure> {
-    let left = flags.log.is_some() || flags.timeline.is_some() || flags.minimize || flags.print;
-    if left || flags.scenario.is_some() || flags.faults.is_some() || flags.span.is_some() {
-        let why = "without nodes, members run alone, what a seed draws, and no other flag has a meaning than --members, --runs, --seed, --twice, \
-            --keep-going and --threads";
-        return Err(Failure::new(why, "have nodes, or leave the other flags away"));
-    }
-    let options = simulation::Options {
-        seeds: flags.runs,
-        from_seed: flags.seed,
-        members: size.members,
-        threads,
-        twice: flags.twice,
-        failures_max: if flags.keep_going { usize::MAX } else { 1 },
-        ..simulation::Options::default()
-    };
-    let report = simulation::run(&options, &|line| match output {
-        Output::Text => output::write(output, &format!("{line}\n")),
-        Output::Json => eprintln!("{line}"),
-    });
-    output::print(output, &report.json(), |_| format!("{report}\n"));
-    let failed: Vec<String> = report.failures.iter().map(|failure| failure.seed.to_string()).collect();
-    verdict(&failed, &format!("see it again with `{} --runs 1 --seed N`", flags.command()))
-}
-
-fn verdict(failed: &[String], next: &str) -> Result<(), Failure> {
-    if failed.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::new(format!("seeds that failed: {}", failed.join(", ")), next))
 }
 
 #[cfg(test)]
@@ -315,7 +286,7 @@ mod tests {
     fn what_is_to_be_typed_again_repeats_the_run() {
         let flags = |words: &[&str]| {
             let line = ["simulate"].iter().chain(words);
-            <Line as clap::Parser>::try_parse_from(line).expect("it can be read").flags
+            <Line as clap::Parser>::try_parse_from(line).expect("the input is valid").flags
         };
         let one = flags(&["--scenario", "my file.txt", "--from", "it's/m1", "--faults", "stop,cut", "--twice"]);
         assert_eq!(
@@ -323,7 +294,7 @@ mod tests {
             r"rutter simulate --scenario 'my file.txt' --from 'it'\''s/m1' --faults stop,cut --twice"
         );
         assert_eq!(
-            one.again(Path::new("minimal-3.txt")),
+            one.command_for_scenario(Path::new("minimal-3.txt")),
             r"rutter simulate --scenario minimal-3.txt --from 'it'\''s/m1'"
         );
         assert_eq!(flags(&["--for", "5s"]).command(), "rutter simulate --for 5000ms");

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::Method;
 use serde_json::Value;
-use simulation::evidence::api_calls::{ApiCall, Speech};
-use simulation::evidence::{Seen, Watched, Watches};
+use simulation::evidence::api_calls::{ApiCall, ApiCalls};
+use simulation::evidence::{ApiWatch, ApiWatches, ReceivedEvent};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,8 +17,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The records and stop flags shared by all clients.
 #[derive(Default)]
 pub(crate) struct Recording {
-    pub(crate) speech: Speech,
-    pub(crate) watches: Watches,
+    pub(crate) speech: ApiCalls,
+    pub(crate) watches: ApiWatches,
     /// Stops the clients.
     pub(crate) stop_clients: AtomicBool,
     /// Stops the watchers.
@@ -98,7 +98,7 @@ impl Client {
                 _ => rt::sleep(PAUSE).await,
             }
         };
-        let number = self.record.watches.begin(Watched { resource, from, ..Watched::default() });
+        let number = self.record.watches.begin(ApiWatch { resource, from, ..ApiWatch::default() });
         let mut at = from;
         while !self.record.stop_watchers.load(Ordering::SeqCst) {
             let opened = rt::timeout(ANSWER_MAX, async {
@@ -132,8 +132,11 @@ impl Client {
                 *at = revision.max(*at);
                 if event["type"] != "BOOKMARK" {
                     let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-                    let seen =
-                        Seen { what: word(&event["type"]), uid: word(&event["object"]["metadata"]["uid"]), revision };
+                    let seen = ReceivedEvent {
+                        what: word(&event["type"]),
+                        uid: word(&event["object"]["metadata"]["uid"]),
+                        revision,
+                    };
                     self.record.watches.with(|all| all[number].seen.push(seen));
                 }
             }

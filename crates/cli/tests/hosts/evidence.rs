@@ -20,11 +20,11 @@ pub(crate) fn collect(processes: &Processes<'_>, record: &Recording, status: &Va
         }
     };
     let logs = (1..).zip(MEMBERS).map(log).collect();
-    let calm = Recovery { leader: status["leader"].is_string(), wrote: true, members: final_states(status) };
+    let recovery = Recovery { leader: status["leader"].is_string(), wrote: true, members: final_states(status) };
     Evidence {
-        members: LogEvidence { logs, calm, ..LogEvidence::default() },
+        members: LogEvidence { logs, recovery, ..LogEvidence::default() },
         watches: record.watches.with(std::mem::take),
-        spoken: record.speech.take(),
+        api_calls: record.speech.take(),
         answered: record.acknowledged().iter().sum(),
         unanswered: record.unknown.load(Ordering::SeqCst),
         ..Evidence::default()
@@ -42,7 +42,7 @@ fn final_states(status: &Value) -> Vec<FinalState> {
             index: number_of("hashIndex"),
             revision: number_of("hashRevision"),
             hash: StateHash(hash),
-            illness: (health != "well").then(|| health.to_owned()),
+            unhealthy_reason: (health != "well").then(|| health.to_owned()),
         }
     };
     (1..).zip(status["members"].as_array().expect("members")).map(one).collect()

@@ -256,6 +256,10 @@ impl Machine {
             let (here, id) = (self.clone(), id.to_owned());
             hull.world.spawn_on(machine, "program", async move {
                 rt::sleep(after).await;
+                // Random crashes stop with the fault phase.
+                if program.is_crash && here.lock().temper.crashing == 0 {
+                    return;
+                }
                 let reason = if code == 0 { "Completed" } else { "Error" };
                 here.end(&id, code, reason);
             });
@@ -398,6 +402,8 @@ impl Sandbox {
 
 /// What a container's process does.
 struct Program {
+    /// Whether the exit is a random crash, which the command did not ask for.
+    is_crash: bool,
     /// After how long it ends, and with which code; `None`: it runs on.
     ends: Option<(Duration, i32)>,
 }
@@ -414,8 +420,11 @@ impl Program {
                 let well = random.chance(chance.parse().unwrap_or(0));
                 Some((after(millis), i32::from(!well)))
             }
-            _ => random.chance(crashing).then(|| (Duration::from_millis(random.between(5, 20_000)), 1)),
+            _ => {
+                let ends = random.chance(crashing).then(|| (Duration::from_millis(random.between(5, 20_000)), 1));
+                return Self { is_crash: true, ends };
+            }
         };
-        Self { ends }
+        Self { is_crash: false, ends }
     }
 }

@@ -3,12 +3,10 @@
 use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::random::Stream;
-use crate::world::trace::{Node, hash};
-use bytes::Bytes;
-use consensus::{MemberInfo, Transport, TransportError};
+use crate::world::trace::Node;
+use consensus::TransportError;
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -30,7 +28,6 @@ struct Wires {
     /// Messages lost, in thousandths.
     loss: u64,
     mean: Nanos,
-    members: BTreeMap<Node, Inbox<(u64, Bytes), Bytes>>,
     lost: u64,
     delivered: u64,
 }
@@ -52,7 +49,6 @@ impl Network {
             streams: BTreeMap::new(),
             loss: 0,
             mean,
-            members: BTreeMap::new(),
             lost: 0,
             delivered: 0,
         })))
@@ -121,8 +117,8 @@ impl Network {
         let mut wires = self.lock();
         let (loss, mean, world) = (wires.loss, wires.mean, wires.world.clone());
         let cut = wires.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0);
-        let name = format!("link {} {}", from.0, to.0);
-        let stream = wires.streams.entry((from, to)).or_insert_with(|| world.stream(&name));
+        let stream =
+            wires.streams.entry((from, to)).or_insert_with(|| world.stream(&format!("link {} {}", from.0, to.0)));
         let delay = Duration::from_nanos(stream.around(mean));
         let fate = match (cut, stream.chance(if cut { 500 } else { loss })) {
             (true, true) => Fate::Refused(delay),
@@ -207,40 +203,6 @@ impl Network {
             None if delivered => Some(Err(TransportError::Broken("connection reset".into()))),
             None => unreachable("connection refused"),
         }
-    }
-
-    /// The inbox of a member that was started: requests, each with its sender's id. It replaces that of an earlier life.
-    #[must_use]
-    pub fn listen(&self, node: Node) -> mpsc::UnboundedReceiver<Message<(u64, Bytes), Bytes>> {
-        let (inbox, letters) = mpsc::unbounded_channel();
-        self.lock().members.insert(node, inbox);
-        letters
-    }
-
-    /// The transport of one member.
-    #[must_use]
-    pub fn transport(&self, from: Node) -> SimulatedTransport {
-        SimulatedTransport { network: self.clone(), from }
-    }
-}
-
-/// `consensus::Transport` over the simulated network. A member's id is its node's number.
-pub struct SimulatedTransport {
-    network: Network,
-    from: Node,
-}
-
-impl Transport for SimulatedTransport {
-    fn call(
-        &self,
-        to: &MemberInfo,
-        request: Bytes,
-    ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send + 'static>> {
-        let to = Node(u16::try_from(to.id).unwrap_or(u16::MAX));
-        let print = hash(&request);
-        let network = self.network.clone();
-        let inbox = move || network.lock().members.get(&to).cloned();
-        Box::pin(self.network.exchange((self.from, to), print, (u64::from(self.from.0), request), inbox))
     }
 }
 

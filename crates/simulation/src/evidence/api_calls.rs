@@ -1,11 +1,11 @@
-//! What clients asked the API and what they were told, with the time of both: the history that is checked for linearizability. It
-//! records; it judges nothing, and it asks nothing of where the answers came from: a simulated session, or a socket.
+//! Records API requests and responses with their times: the history that is checked for linearizability. Simulated and
+//! real clients both use it.
 use crate::world::clock::Nanos;
 use api::object::key::Key;
 use serde_json::Value;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// One exchange of one client.
+/// One request and its response.
 #[derive(Clone, Debug)]
 pub struct ApiCall {
     pub begin: Nanos,
@@ -14,14 +14,14 @@ pub struct ApiCall {
     pub path: String,
     /// The name in the body of a POST.
     pub name: Option<String>,
-    /// Who asked, if it was somebody who may little; empty: somebody who may everything.
+    /// The user, if its permissions are limited. Empty for an administrator.
     pub by: String,
     pub code: u16,
     pub answer: Value,
 }
 
 impl ApiCall {
-    /// The parameter of this name, as it was written.
+    /// Returns a query parameter without decoding it.
     #[must_use]
     pub fn parameter(&self, name: &str) -> Option<&str> {
         let parts = self.path.split(['?', '&']).skip(1);
@@ -29,28 +29,27 @@ impl ApiCall {
     }
 }
 
-/// Exchanges of several clients. Those without an answer are not kept: they may have happened or not, and promise nothing.
+/// The calls of all clients. Unanswered calls are left out, because they may or may not have taken effect.
 #[derive(Clone, Default)]
-pub struct Speech(Arc<Mutex<Vec<ApiCall>>>);
+pub struct ApiCalls(Arc<Mutex<Vec<ApiCall>>>);
 
-impl Speech {
-    /// Adds one.
-    pub fn add(&self, spoken: ApiCall) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(spoken);
+impl ApiCalls {
+    pub fn add(&self, call: ApiCall) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(call);
     }
 
-    /// Everything so far, taken away.
+    /// Removes and returns all calls.
     #[must_use]
     pub fn take(&self) -> Vec<ApiCall> {
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-/// What a path of the API names.
+/// The object or collection that an API path refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Named {
+pub enum PathTarget {
     One(Key),
-    /// All of a resource, in one namespace or in all.
+    /// A collection, in one namespace or in all.
     All {
         resource: String,
         namespace: Option<String>,
@@ -59,27 +58,27 @@ pub enum Named {
     Other,
 }
 
-/// Reads a path.
+/// Parses an API path.
 #[must_use]
-pub fn named(path: &str) -> Named {
+pub fn parse_path(path: &str) -> PathTarget {
     let path = path.split('?').next().unwrap_or_default();
     let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
     let (group, rest) = match parts.as_slice() {
         ["api", _, rest @ ..] => ("", rest),
         ["apis", group, _, rest @ ..] => (*group, rest),
-        _ => return Named::Other,
+        _ => return PathTarget::Other,
     };
     let full = |resource: &str| if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") };
     match rest {
-        ["namespaces", name] => Named::One(Key::new("namespaces", "", name)),
+        ["namespaces", name] => PathTarget::One(Key::new("namespaces", "", name)),
         ["namespaces", namespace, resource] => {
-            Named::All { resource: full(resource), namespace: Some((*namespace).to_owned()) }
+            PathTarget::All { resource: full(resource), namespace: Some((*namespace).to_owned()) }
         }
-        ["namespaces", namespace, resource, name] => Named::One(Key::new(&full(resource), namespace, name)),
-        [resource] => Named::All { resource: full(resource), namespace: None },
-        ["namespaces", ..] => Named::Other,
-        [resource, name] => Named::One(Key::new(&full(resource), "", name)),
-        _ => Named::Other,
+        ["namespaces", namespace, resource, name] => PathTarget::One(Key::new(&full(resource), namespace, name)),
+        [resource] => PathTarget::All { resource: full(resource), namespace: None },
+        ["namespaces", ..] => PathTarget::Other,
+        [resource, name] => PathTarget::One(Key::new(&full(resource), "", name)),
+        _ => PathTarget::Other,
     }
 }
 
@@ -89,15 +88,15 @@ mod tests {
 
     #[test]
     fn paths_name_what_they_name() {
-        let one = |resource: &str, namespace: &str, name: &str| Named::One(Key::new(resource, namespace, name));
-        assert_eq!(named("/api/v1/nodes/n1"), one("nodes", "", "n1"));
-        assert_eq!(named("/api/v1/namespaces/a"), one("namespaces", "", "a"));
-        assert_eq!(named("/apis/apps/v1/namespaces/a/deployments/w?x=1"), one("deployments.apps", "a", "w"));
-        assert_eq!(named("/api/v1/pods?limit=2"), Named::All { resource: "pods".into(), namespace: None });
-        let pods = Named::All { resource: "pods".into(), namespace: Some("a".into()) };
-        assert_eq!(named("/api/v1/namespaces/a/pods"), pods);
+        let one = |resource: &str, namespace: &str, name: &str| PathTarget::One(Key::new(resource, namespace, name));
+        assert_eq!(parse_path("/api/v1/nodes/n1"), one("nodes", "", "n1"));
+        assert_eq!(parse_path("/api/v1/namespaces/a"), one("namespaces", "", "a"));
+        assert_eq!(parse_path("/apis/apps/v1/namespaces/a/deployments/w?x=1"), one("deployments.apps", "a", "w"));
+        assert_eq!(parse_path("/api/v1/pods?limit=2"), PathTarget::All { resource: "pods".into(), namespace: None });
+        let pods = PathTarget::All { resource: "pods".into(), namespace: Some("a".into()) };
+        assert_eq!(parse_path("/api/v1/namespaces/a/pods"), pods);
         for other in ["/asof/7/api/v1/pods", "/api/v1/namespaces/a/pods/p/eviction", "/version", "/"] {
-            assert_eq!(named(other), Named::Other, "{other}");
+            assert_eq!(parse_path(other), PathTarget::Other, "{other}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What each command did: who, on which view it was decided, and the changes it made. Read from the log and its fold; nothing is judged.
+//! Derives from the log, for each command, its actor, the view that it read and the changes that it made.
 use crate::evidence::log::{LogEvidence, Reference};
 use api::command::Outcome;
 use api::revision::Revision;
@@ -12,28 +12,28 @@ pub struct AppliedCommand {
     pub actor: Box<str>,
     pub agent: Box<str>,
     pub note: Box<str>,
-    /// The view it was decided on.
+    /// The view that the actor read.
     pub read: View,
     pub changes: Vec<Arc<WatchEvent>>,
 }
 
-/// The view at a revision: that of the last entry that is not later.
+/// Returns the view of the last entry whose revision is at most `revision`.
 fn at(reference: &Reference, revision: Revision) -> View {
     let (mut low, mut high) = (0, reference.last + 1);
     while low + 1 < high {
-        // Revisions never go back from one entry to the next.
+        // Revisions never decrease from one entry to the next.
         let middle = low.midpoint(high);
         if reference.at(middle).revision() > revision { high = middle } else { low = middle }
     }
     reference.at(low)
 }
 
-/// All deeds of the longest log.
+/// Returns the commands of the longest log that changed something, in order.
 #[must_use]
 pub fn read(evidence: &LogEvidence) -> Vec<AppliedCommand> {
     let Some(log) = evidence.logs.iter().max_by_key(|log| log.records.len()) else { return Vec::new() };
     let reference = &evidence.reference;
-    let mut deeds = Vec::new();
+    let mut commands = Vec::new();
     let mut through = 0;
     for record in &log.records {
         let Some(entry) = &record.entry else { continue };
@@ -41,19 +41,19 @@ pub fn read(evidence: &LogEvidence) -> Vec<AppliedCommand> {
             let mut outcomes = reference.commands.get(&command.id).into_iter().flatten();
             let here = outcomes.find(|(index, _)| *index == record.index).map(|(_, outcome)| outcome);
             let Some(Outcome::Done { first, last, .. }) = here else { continue };
-            // A retry that comes again is told the first outcome, which stands earlier in the log.
+            // A retried command repeats its first outcome, which was already handled.
             if last < first || first.0 <= through {
                 continue;
             }
             through = last.0;
             let (found, begun) = reference.begun;
-            // What it was decided on is no longer there.
+            // The view that this command read is older than the backup.
             if command.read.0 < begun {
                 continue;
             }
             let skipped = usize::try_from(first.0 - 1 - begun).unwrap_or(usize::MAX).saturating_add(found);
             let count = usize::try_from(last.0 + 1 - first.0).unwrap_or(0);
-            deeds.push(AppliedCommand {
+            commands.push(AppliedCommand {
                 actor: command.actor.clone(),
                 agent: command.agent.clone(),
                 note: command.note.clone(),
@@ -62,5 +62,5 @@ pub fn read(evidence: &LogEvidence) -> Vec<AppliedCommand> {
             });
         }
     }
-    deeds
+    commands
 }

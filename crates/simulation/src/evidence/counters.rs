@@ -1,15 +1,18 @@
-//! How often each kind of thing happened in a run: a kind that never does is not tested. It judges nothing.
+//! Coverage counters: how often each kind of event occurred in a run. An event that never occurs is not tested.
 use super::api_calls::ApiCall;
-use super::{Evidence, Mark, Marked, SILENCE};
+use super::log::LogEvidence;
+use super::log_calls::LogResult;
+use super::{Evidence, FAULT_PHASE, ProcessEvent, Transition, idle_period};
 use crate::scenario::Scenario;
 use crate::world::clock::Nanos;
+use api::command::Outcome;
 use api::watch_event::EventType;
 use std::collections::BTreeMap;
 
 const SECOND: Nanos = 1_000_000_000;
 
-/// Counts it all, by what scenario files call it (`expect::COUNTED`), and the faults by their kind.
-pub(crate) fn sometimes(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> BTreeMap<&'static str, u64> {
+/// Counts events under their names in `expectations::COUNTED`, and faults under the names of their kinds.
+pub(crate) fn count(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> BTreeMap<&'static str, u64> {
     let mut counts = BTreeMap::new();
     for step in &scenario.plan {
         *counts.entry(step.fault.name).or_insert(0) += 1;
@@ -18,7 +21,7 @@ pub(crate) fn sometimes(scenario: &Scenario, evidence: &Evidence, time: Nanos) -
     let of = |resource: &str, act: EventType| {
         events.iter().filter(|event| event.act == act && &*event.object.key.resource == resource).count() as u64
     };
-    let told = |reasons: &[&str]| {
+    let job_events = |reasons: &[&str]| {
         let made =
             events.iter().filter(|event| event.act == EventType::Added && &*event.object.key.resource == "events");
         let reason = |event: &&std::sync::Arc<api::watch_event::WatchEvent>| {
@@ -28,54 +31,70 @@ pub(crate) fn sometimes(scenario: &Scenario, evidence: &Evidence, time: Nanos) -
         made.filter(reason).count() as u64
     };
     let connections: u32 = evidence.watches.iter().map(|watched| watched.connections.saturating_sub(1)).sum();
-    let again = |life: &&crate::adapters::machine::Life| life.to.is_some();
+    let ended = |life: &&crate::adapters::machine::Life| life.to.is_some();
     let done = |method: &str, end: &str, good: u16| {
-        let is = |said: &&ApiCall| said.method == method && said.path.ends_with(end) && said.code == good;
-        evidence.spoken.iter().filter(is).count() as u64
+        let is = |call: &&ApiCall| call.method == method && call.path.ends_with(end) && call.code == good;
+        evidence.api_calls.iter().filter(is).count() as u64
     };
-    let said = |is: fn(&ApiCall) -> bool| evidence.spoken.iter().filter(|said| is(said)).count() as u64;
-    let marks = |is: fn(&Mark) -> bool| evidence.marks.iter().filter(|mark| is(mark)).count() as u64;
+    let calls = |is: fn(&ApiCall) -> bool| evidence.api_calls.iter().filter(|call| is(call)).count() as u64;
+    let process_events =
+        |is: fn(&ProcessEvent) -> bool| evidence.process_events.iter().filter(|mark| is(mark)).count() as u64;
     counts.extend([
         ("revisions", events.len() as u64),
         ("pods made", of("pods", EventType::Added)),
         ("namespaces ended", of("namespaces", EventType::Deleted)),
         ("deployments ended", of("deployments.apps", EventType::Deleted)),
-        ("jobs complete", told(&["Completed"])),
-        ("jobs failed", told(&["BackoffLimitExceeded", "DeadlineExceeded"])),
-        ("jobs suspended", told(&["Suspended"])),
+        ("jobs complete", job_events(&["Completed"])),
+        ("jobs failed", job_events(&["BackoffLimitExceeded", "DeadlineExceeded"])),
+        ("jobs suspended", job_events(&["Suspended"])),
         ("kinds defined", of("customresourcedefinitions.apiextensions.k8s.io", EventType::Added)),
-        ("containers ended", evidence.lives.iter().filter(again).count() as u64),
+        ("containers ended", evidence.lives.iter().filter(ended).count() as u64),
         ("evictions granted", done("POST", "/eviction", 201)),
         ("scales written", done("PUT", "/scale", 200)),
         ("lease changes", lease_changes(evidence)),
         ("watches resumed", u64::from(connections)),
         ("answered", evidence.answered),
         ("unanswered", evidence.unanswered),
-        ("starts", marks(|mark| mark.what == Marked::Up && mark.who != STORM)),
-        ("terms led", marks(|mark| matches!(mark.what, Marked::Leads(_)))),
+        ("starts", process_events(|mark| mark.what == Transition::Up && mark.process != FAULT_PHASE)),
+        ("terms led", process_events(|mark| matches!(mark.what, Transition::Leads(_)))),
         ("faults begun", scenario.plan.len() as u64),
         ("virtual seconds", time / SECOND),
-        ("seconds to rest", rested(evidence, time)),
-        ("objects applied", said(|said| applies(said) && said.code < 300)),
-        ("applies refused", said(|said| applies(said) && said.code == 409)),
-        ("dry runs", said(|said| said.path.contains("dryRun=") && said.code < 300)),
-        ("tokens used", said(|said| said.by.contains("token") && said.code < 300)),
-        ("requests forbidden", said(|said| said.code == 403)),
+        ("seconds to rest", seconds_to_converge(scenario, evidence, time)),
+        ("objects applied", calls(|call| applies(call) && call.code < 300)),
+        ("applies refused", calls(|call| applies(call) && call.code == 409)),
+        ("dry runs", calls(|call| call.path.contains("dryRun=") && call.code < 300)),
+        ("tokens used", calls(|call| call.by.contains("token") && call.code < 300)),
+        ("requests forbidden", calls(|call| call.code == 403)),
     ]);
+    counts.extend(count_log(&evidence.members));
     counts
 }
 
-fn applies(said: &ApiCall) -> bool {
-    said.method == "PATCH" && said.parameter("force").is_some() && said.parameter("dryRun").is_none()
+fn count_log(log: &LogEvidence) -> [(&'static str, u64); 7] {
+    let calls = |is: fn(&LogResult) -> bool| log.history.calls.iter().filter(|call| is(&call.result)).count() as u64;
+    let shortened = log.logs.iter().filter(|log| log.records.first().is_some_and(|first| first.index > 1));
+    let retried = log.reference.commands.values().filter(|occurrences| occurrences.len() > 1);
+    let resumed = log.history.watches.iter().map(|watch| u64::from(watch.connections.saturating_sub(1)));
+    [
+        ("log calls", calls(|_| true)),
+        ("refused by a condition", calls(|result| matches!(result, LogResult::Outcome(Outcome::Refused { .. })))),
+        ("surely not done", calls(|result| matches!(result, LogResult::NotDone))),
+        ("unknown", calls(|result| matches!(result, LogResult::Unknown))),
+        ("log watches resumed", resumed.sum()),
+        ("logs that begin later", shortened.count() as u64),
+        ("commands twice in the log", retried.count() as u64),
+    ]
 }
 
-/// Who a mark is of that stands for the storm.
-const STORM: &str = "storm";
+fn applies(call: &ApiCall) -> bool {
+    call.method == "PATCH" && call.parameter("force").is_some() && call.parameter("dryRun").is_none()
+}
 
-/// From the end of the storm to the end of the run, less the silence after rest; all of it if there was no rest.
-fn rested(evidence: &Evidence, time: Nanos) -> u64 {
-    let over = evidence.marks.iter().rev().find(|mark| mark.who == STORM && mark.what == Marked::Down);
-    let silence = if evidence.unrest.is_none() { SILENCE.as_secs() } else { 0 };
+/// Seconds from the end of the fault phase to convergence, or to the end of the run if the cluster did not converge.
+fn seconds_to_converge(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> u64 {
+    let over =
+        evidence.process_events.iter().rev().find(|mark| mark.process == FAULT_PHASE && mark.what == Transition::Down);
+    let silence = if evidence.convergence_error.is_none() { idle_period(scenario.size).as_secs() } else { 0 };
     over.map_or(0, |mark| ((time - mark.time) / SECOND).saturating_sub(silence))
 }
 

@@ -1,6 +1,6 @@
-//! What a run leaves behind for the invariants: the history seen from outside, the logs found on the disks, and the fold of
-//! the committed log, made anew, with which everything is compared.
-use crate::evidence::log_calls::History;
+//! Evidence about the replicated log: the clients' history, the members' logs, and a reference fold of the committed
+//! log that the invariants compare them with.
+use crate::evidence::log_calls::LogHistory;
 use crate::world::Panicked;
 use crate::world::trace::Node;
 use api::command::{CommandId, Entry, Outcome};
@@ -13,12 +13,12 @@ use store::apply::apply;
 use store::state::State;
 use store::view::{StateHash, View};
 
-/// A property that did not hold.
+/// An invariant that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Violation {
-    /// Which.
+    /// The name of the invariant.
     pub invariant: String,
-    /// What was found instead.
+    /// A description of the counterexample.
     pub found: String,
 }
 
@@ -35,34 +35,34 @@ impl fmt::Display for Violation {
     }
 }
 
-/// One record as a log holds it.
+/// One record of a member's log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
     pub index: u64,
     pub term: u64,
-    /// `None`: Raft's own (blank, membership).
+    /// `None` for Raft's blank and membership entries.
     pub entry: Option<Entry>,
 }
 
-/// The committed part of one member's log, as its disk held it at the end.
+/// The committed part of one member's log at the end of the run.
 #[derive(Clone, Debug)]
 pub struct MemberLog {
     pub member: Node,
     pub records: Vec<Record>,
 }
 
-/// How a member was, when calm had come.
+/// A member's state at the end of the run.
 #[derive(Clone, Debug)]
 pub struct FinalState {
     pub member: Node,
     pub index: u64,
     pub revision: u64,
     pub hash: StateHash,
-    /// Why it serves nothing, if it does not.
-    pub illness: Option<String>,
+    /// The reason why the member does not serve, or `None` if it is healthy.
+    pub unhealthy_reason: Option<String>,
 }
 
-/// What calm brought, after the last fault.
+/// The state of the members after the recovery phase.
 #[derive(Clone, Debug, Default)]
 pub struct Recovery {
     pub leader: bool,
@@ -70,18 +70,18 @@ pub struct Recovery {
     pub members: Vec<FinalState>,
 }
 
-/// All that invariants are given.
+/// The input of the invariants.
 #[derive(Clone, Debug, Default)]
 pub struct LogEvidence {
-    pub history: History,
+    pub history: LogHistory,
     pub logs: Vec<MemberLog>,
-    pub calm: Recovery,
+    pub recovery: Recovery,
     pub panics: Vec<Panicked>,
-    /// The task that went round in a circle.
+    /// The last task that ran, if the run ended in a livelock.
     pub livelock: Option<String>,
-    /// Members that said that their state differs from the others'.
+    /// Reports of members whose state hash differed from that of their peers.
     pub diverged: Vec<String>,
-    /// The state before the first record that any log has: an empty one, or that of a backup.
+    /// The state before the first record: empty, or that of a backup.
     pub begun: State,
     pub reference: Reference,
 }
@@ -92,15 +92,15 @@ pub struct Reference {
     /// The view after each index that holds an entry.
     pub views: BTreeMap<u64, View>,
     pub events: Vec<Arc<WatchEvent>>,
-    /// Where each command stands, and what came of it: more than once if it was retried.
+    /// The index and outcome of each occurrence of a command. A retried command may occur more than once.
     pub commands: BTreeMap<CommandId, Vec<(u64, Outcome)>>,
     pub last: u64,
-    /// How many of the events stand for what was there at the beginning, and its revision.
+    /// The number of leading events that represent the initial state, and the revision of that state.
     pub begun: (usize, u64),
 }
 
-/// What was there at the beginning, as if it had been made as it is.
-fn found(begun: &View) -> Vec<Arc<WatchEvent>> {
+/// Returns an `Added` event for each object of the initial state.
+fn initial_events(begun: &View) -> Vec<Arc<WatchEvent>> {
     let added = |object: &Arc<Object>| {
         let (revision, time) = (object.revision, begun.time());
         Arc::new(WatchEvent { act: EventType::Added, revision, time, object: object.clone(), before: None })
@@ -111,11 +111,11 @@ fn found(begun: &View) -> Vec<Arc<WatchEvent>> {
 }
 
 impl Reference {
-    /// Folds a log from its first record, upon what was there before.
+    /// Applies `records` to the initial state.
     #[must_use]
     pub fn fold(begun: &State, records: &[Record]) -> Self {
         let (mut state, view) = (begun.clone(), begun.view());
-        let events = found(&view);
+        let events = initial_events(&view);
         let begun = (events.len(), view.revision().0);
         let mut reference = Self { events, begun, last: view.index(), ..Self::default() };
         reference.views.insert(view.index(), view);
@@ -140,7 +140,7 @@ impl Reference {
 }
 
 impl LogEvidence {
-    /// Folds the longest log, which the others must be prefixes of.
+    /// Computes `reference` from the longest log.
     pub fn fold(&mut self) {
         if let Some(longest) = self.logs.iter().max_by_key(|log| log.records.len()) {
             self.reference = Reference::fold(&self.begun, &longest.records);

@@ -1,5 +1,4 @@
-//! What was seen from outside: calls and what they were told, watches and what they were given, states that members showed.
-//! It records; it judges nothing.
+//! Records the calls and watches of the `log` workload, and the states that members published.
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use api::command::{Command, Outcome};
@@ -13,54 +12,54 @@ use store::watch::{Batch, WatchFilter};
 
 /// Everything recorded in one run.
 #[derive(Clone, Debug, Default)]
-pub struct History {
-    pub calls: Vec<Call>,
-    pub watches: Vec<Watched>,
-    pub sightings: Vec<ObservedState>,
-    /// The newest sighting by (member, life), so that only changes are recorded.
+pub struct LogHistory {
+    pub calls: Vec<LogCall>,
+    pub watches: Vec<LogWatch>,
+    pub observed_states: Vec<ObservedState>,
+    /// The latest state for each member and life, so that only changes are recorded.
     newest: BTreeMap<(Node, u32), (u64, Revision, StateHash)>,
 }
 
-/// One call of one client, all its retries taken together.
+/// One call of one client, including all its retries.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub struct LogCall {
     pub client: Node,
     pub begin: Nanos,
-    /// `None` if no answer came that says what happened.
+    /// `None` if the result is unknown.
     pub end: Option<Nanos>,
-    pub asked: Asked,
-    pub told: Told,
+    pub operation: LogOperation,
+    pub result: LogResult,
 }
 
 #[derive(Clone, Debug)]
-pub enum Asked {
+pub enum LogOperation {
     Write(Command),
     Read(Key),
 }
 
 #[derive(Clone, Debug)]
-pub enum Told {
-    /// No answer, or one that leaves doubt.
+pub enum LogResult {
+    /// The client does not know whether the call took effect.
     Unknown,
-    /// Every attempt was answered with: it did not happen and will not.
+    /// Every attempt was rejected before it could reach the log.
     NotDone,
     Outcome(Outcome),
-    Read(Found),
+    Read(ReadResult),
 }
 
-/// What a linearizable read found.
+/// The result of a linearizable read.
 #[derive(Clone, Debug)]
-pub struct Found {
-    /// Position of the view read from.
+pub struct ReadResult {
+    /// The log index of the view that was read.
     pub index: u64,
     pub revision: Revision,
     pub hash: StateHash,
     pub object: Option<Arc<Object>>,
 }
 
-/// One watcher, over all its reconnections.
+/// The batches that one watcher received, over all its connections.
 #[derive(Clone, Debug)]
-pub struct Watched {
+pub struct LogWatch {
     pub client: Node,
     pub interest: WatchFilter,
     pub from: Revision,
@@ -68,7 +67,7 @@ pub struct Watched {
     pub connections: u32,
 }
 
-/// The state that a member showed at some moment.
+/// The state that a member published at some moment.
 #[derive(Clone, Debug)]
 pub struct ObservedState {
     pub time: Nanos,
@@ -79,27 +78,27 @@ pub struct ObservedState {
     pub hash: StateHash,
 }
 
-impl History {
-    /// Records what a member shows, if it is not what it showed before.
-    pub fn sight(&mut self, sighting: ObservedState) {
-        let state = (sighting.index, sighting.revision, sighting.hash);
-        if self.newest.insert((sighting.member, sighting.life), state) != Some(state) {
-            self.sightings.push(sighting);
+impl LogHistory {
+    /// Records a member's state if it has changed.
+    pub fn observe(&mut self, observed: ObservedState) {
+        let state = (observed.index, observed.revision, observed.hash);
+        if self.newest.insert((observed.member, observed.life), state) != Some(state) {
+            self.observed_states.push(observed);
         }
     }
 }
 
 /// A history that several tasks write to.
 #[derive(Clone, Default)]
-pub struct Recorder(Arc<Mutex<History>>);
+pub struct Recorder(Arc<Mutex<LogHistory>>);
 
 impl Recorder {
     /// Reads or extends the history.
-    pub fn with<T>(&self, body: impl FnOnce(&mut History) -> T) -> T {
+    pub fn with<T>(&self, body: impl FnOnce(&mut LogHistory) -> T) -> T {
         body(&mut self.lock())
     }
 
-    fn lock(&self) -> MutexGuard<'_, History> {
+    fn lock(&self) -> MutexGuard<'_, LogHistory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! What a member's log holds, read through the member or from what it left on its disk. It shows only what is committed.
+//! Reads the committed records of a running or stopped member.
 use crate::evidence::log::Record;
 use consensus::{Logged, Member};
 use store::log::Log;
@@ -6,13 +6,13 @@ use store::log::frame::Kind;
 
 const BYTES_AT_ONCE: usize = 1 << 20;
 
-/// All committed records from an index on that the member keeps.
+/// Returns the member's committed records from index `from` on, as far as it retains them.
 #[must_use]
 pub fn committed(member: &Member, from: u64) -> Vec<Record> {
     between(member, from, member.view().index())
 }
 
-/// The committed records from one index to another that the member keeps.
+/// Returns the member's committed records in `from..=end`, as far as it retains them.
 #[must_use]
 pub fn between(member: &Member, from: u64, end: u64) -> Vec<Record> {
     let mut records: Vec<Record> = Vec::new();
@@ -35,10 +35,10 @@ pub fn between(member: &Member, from: u64, end: u64) -> Vec<Record> {
     }
 }
 
-/// All records of a stopped member's log that it knows to be committed, from the first on.
+/// Returns all records that a stopped member knew to be committed.
 ///
 /// # Errors
-/// If the log cannot be read, or has let go of its beginning.
+/// If the log cannot be read, or retention has removed its first records.
 pub fn kept(log: &Log) -> Result<Vec<Record>, String> {
     let end = log.committed().map_or(0, |position| position.index) + 1;
     let reader = log.reader();
@@ -48,12 +48,12 @@ pub fn kept(log: &Log) -> Result<Vec<Record>, String> {
         return Err(format!("the log begins at {next}"));
     }
     while next < end {
-        let frames = reader.entries(next, end, BYTES_AT_ONCE).map_err(|why| why.to_string())?;
+        let frames = reader.entries(next, end, BYTES_AT_ONCE).map_err(|error| error.to_string())?;
         let Some((last, _)) = frames.last() else { break };
         next = last.index + 1;
         for (frame, _) in frames {
             let entry = match frame.kind {
-                Kind::Normal => Some(api::record::decode(&frame.payload).map_err(|why| why.to_string())?),
+                Kind::Normal => Some(api::record::decode(&frame.payload).map_err(|error| error.to_string())?),
                 _ => None,
             };
             records.push(Record { index: frame.index, term: frame.term, entry });

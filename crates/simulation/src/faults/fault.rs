@@ -1,4 +1,4 @@
-//! What all kinds of faults share: whom one meets, how long it lasts, and the shape of a kind. It knows none of them.
+//! The types that all faults share, and the interface through which a fault acts on the cluster.
 use crate::adapters::disk::Device;
 use crate::adapters::network::Network;
 use crate::scenario::size::Size;
@@ -8,59 +8,60 @@ use crate::world::random::Stream;
 use crate::world::trace::Node;
 use std::fmt;
 
-/// A member that takes the place of another is the node so much further on.
-pub(crate) const PLACED: u16 = 10;
-/// Agents are the nodes from here on; members those before.
+/// A replacement member's number is that of the lost member plus this offset.
+pub(crate) const REPLACEMENT_OFFSET: u16 = 10;
+/// Agents are numbered above this value, members below it.
 pub(crate) const AGENTS: u16 = 1_000;
 
-/// Of fewer members none can be lost.
+/// The smallest cluster that survives the loss of a member.
 pub(crate) const MEMBERS_MIN: u16 = 3;
 
-/// What faults can do to a site.
+/// The operations that faults perform on a cluster.
 pub(crate) trait FaultTarget {
     fn world(&self) -> &World;
     fn network(&self) -> &Network;
     fn members(&self) -> Vec<Node>;
     /// The disk of a member.
     fn device(&self, node: Node) -> Option<&Device>;
-    /// Ends the process on `node`, with its power or only the process, until as many `up` were said as `down`.
+    /// Kills the process, with a power loss if `power` is set. It stays down until each `down` is matched by an `up`.
     fn down(&self, node: Node, power: bool);
     fn up(&self, node: Node);
-    /// Starts the process on `node`, unless it runs or a fault holds it down.
+    /// Starts the process, unless it is running or a fault keeps it down.
     fn start(&self, node: Node);
-    /// What an operator does with a member that serves nothing any more: starts it again.
+    /// Restarts the process if it is stopped or unhealthy, as an operator would.
     fn revive(&self, node: Node);
-    /// The machine of a member is lost for good, unless one was lost before.
+    /// Destroys a member's machine and disk. At most one member is lost in a run.
     fn lose(&self, member: Node);
-    /// Another machine takes the place of the member that was lost.
-    fn place(&self, member: Node);
-    /// Whether the disk of this member may break its word: one member of a run, while no machine is lost.
-    fn doubt(&self, member: Node) -> bool;
-    /// The machine of an agent loses power and has it again: no container runs.
+    /// Starts a replacement for the lost member.
+    fn replace(&self, member: Node);
+    /// Selects this member as the only one whose disk may corrupt data. Returns false if another member was selected or
+    /// a member was lost.
+    fn allow_corruption(&self, member: Node) -> bool;
+    /// Reboots an agent's machine, which stops all its containers.
     fn reboot(&self, agent: Node);
     /// The machine of an agent gets another address.
     fn migrate(&self, agent: Node);
-    /// Packets take so many times as long as usual.
+    /// Multiplies the scenario's network latency by `times`.
     fn delay(&self, times: u64);
     /// Moves the wall clock of a machine.
     fn jump(&self, node: Node, millis: i64);
-    /// Another machine, with nothing on it, takes the place of an agent's.
+    /// Replaces an agent's machine with an empty one.
     fn reinstall(&self, agent: Node);
-    /// Whether volumes on the machine of an agent can be made.
+    /// Makes volume operations on an agent's machine fail, or work again.
     fn break_volumes(&self, agent: Node, broken: bool);
-    /// Whether pods on the machine of an agent can be attached to their network.
+    /// Makes attaching pods to the pod network fail, or work again.
     fn break_network(&self, agent: Node, broken: bool);
-    /// The process on `node` dies once its tasks have been polled so many times.
+    /// Kills the process after `polls` more polls of its tasks.
     fn die_after(&self, node: Node, polls: u64);
     /// The clients that watch.
     fn watchers(&self) -> Vec<Node>;
-    /// Every way, in both directions, between those of whom `between` is true; members that may take another's place among them.
-    fn ways(&self, between: &dyn Fn(Node, Node) -> bool, change: fn(&Network, Node, Node));
+    /// Applies `change` to each directed link that `between` selects, including those of future replacement members.
+    fn change_links(&self, between: &dyn Fn(Node, Node) -> bool, change: fn(&Network, Node, Node));
 }
 
-/// A process of the site, by number from 1.
+/// A member or an agent, numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Who {
+pub enum Process {
     Member(u16),
     Agent(u16),
 }
@@ -68,55 +69,55 @@ pub enum Who {
 /// A kind of fault.
 pub struct Fault {
     pub name: &'static str,
-    /// What it is, in a line.
-    pub says: &'static str,
-    /// Of a thousand seeds so many have it.
+    /// One line for the documentation.
+    pub description: &'static str,
+    /// Seeds per thousand that use this kind.
     pub rate: u64,
-    /// Shortest and longest, in milliseconds of virtual time.
+    /// Shortest and longest duration that is drawn for a cluster with nodes, in milliseconds of virtual time.
     pub lasts: (u64, u64),
-    /// The largest amount; 0 where it has none.
-    pub most: u64,
-    /// Its beginning sets a state of whom it meets, and its end sets it back: of two at once the first that ends would end both, were the
-    /// other not begun again. Kinds that count do not need that.
-    pub sets: bool,
-    /// Draws whom it meets and how strongly; `None` where a cluster of this size has nobody to meet.
-    pub(super) draw: fn(&mut Stream, Size) -> Option<(Vec<Who>, u64)>,
-    pub(crate) begin: fn(&dyn FaultTarget, &Step),
-    pub(crate) undo: fn(&dyn FaultTarget, &Step),
+    /// The largest amount, or 0 if the kind has no amount.
+    pub amount_max: u64,
+    /// `begin` sets a state and `undo` resets it. When two such faults overlap, the end of one would also end the
+    /// other, so the other is applied again. Kinds that count their uses do not need this.
+    pub sets_state: bool,
+    /// Draws the targets and the amount. Returns `None` if the fault is impossible in a cluster of this size.
+    pub(super) draw: fn(&mut Stream, Size) -> Option<(Vec<Process>, u64)>,
+    pub(crate) begin: fn(&dyn FaultTarget, &PlannedFault),
+    pub(crate) undo: fn(&dyn FaultTarget, &PlannedFault),
 }
 
-/// One fault: from `at` on, for `lasts`, in milliseconds of virtual time after the storm began.
+/// One fault of a plan. Times are virtual milliseconds, and `at` counts from the start of the fault phase.
 #[derive(Clone)]
-pub struct Step {
+pub struct PlannedFault {
     pub at: u64,
     pub lasts: u64,
     pub fault: &'static Fault,
-    pub who: Vec<Who>,
-    /// How strongly, in the kind's own measure; 0 where it has none.
+    pub targets: Vec<Process>,
+    /// The strength, in the unit of the kind, or 0 if the kind has no amount.
     pub amount: u64,
 }
 
-pub(super) fn one(random: &mut Stream, count: u16) -> u16 {
+pub(super) fn draw_number(random: &mut Stream, count: u16) -> u16 {
     u16::try_from(random.between(1, u64::from(count.max(1)))).unwrap_or(1)
 }
 
-pub(super) fn a_member(random: &mut Stream, size: Size) -> Option<(Vec<Who>, u64)> {
-    Some((vec![Who::Member(one(random, size.members))], 0))
+pub(super) fn draw_member(random: &mut Stream, size: Size) -> Option<(Vec<Process>, u64)> {
+    Some((vec![Process::Member(draw_number(random, size.members))], 0))
 }
 
-pub(super) fn an_agent(random: &mut Stream, size: Size) -> Option<(Vec<Who>, u64)> {
-    (size.nodes > 0).then(|| (vec![Who::Agent(one(random, size.nodes))], 0))
+pub(super) fn draw_agent(random: &mut Stream, size: Size) -> Option<(Vec<Process>, u64)> {
+    (size.nodes > 0).then(|| (vec![Process::Agent(draw_number(random, size.nodes))], 0))
 }
 
-pub(super) fn anybody(random: &mut Stream, size: Size) -> Who {
+pub(super) fn draw_process(random: &mut Stream, size: Size) -> Process {
     if size.nodes == 0 || random.chance(500) {
-        Who::Member(one(random, size.members))
+        Process::Member(draw_number(random, size.members))
     } else {
-        Who::Agent(one(random, size.nodes))
+        Process::Agent(draw_number(random, size.nodes))
     }
 }
 
-impl Who {
+impl Process {
     pub(super) fn read(word: &str) -> Option<Self> {
         let number = |rest: &str| rest.parse().ok().filter(|number| *number > 0);
         match word.split_at_checked(1)? {
@@ -126,7 +127,7 @@ impl Who {
         }
     }
 
-    /// Where it runs.
+    /// The process's number in the simulated world.
     pub(crate) fn node(self) -> Node {
         match self {
             Self::Member(number) => Node(number),
@@ -134,7 +135,7 @@ impl Who {
         }
     }
 
-    /// Whether a cluster of this size has it.
+    /// Whether a cluster of this size has the process.
     #[must_use]
     pub fn within(self, size: Size) -> bool {
         match self {
@@ -144,21 +145,21 @@ impl Who {
     }
 }
 
-impl Step {
-    /// Whether this one, which lasts, has to be begun again when the other one has ended.
-    pub(crate) fn holds_beside(&self, ended: &Self) -> bool {
-        let shared = self.who.iter().any(|who| ended.who.contains(who));
-        let all = self.who.is_empty() && self.fault.name == ended.fault.name;
-        self.fault.sets && (shared || all)
+impl PlannedFault {
+    /// Whether this active fault must be applied again after `ended` was undone.
+    pub(crate) fn is_reset_by(&self, ended: &Self) -> bool {
+        let shared = self.targets.iter().any(|process| ended.targets.contains(process));
+        let all = self.targets.is_empty() && self.fault.name == ended.fault.name;
+        self.fault.sets_state && (shared || all)
     }
 
-    /// Everybody it names; kinds that meet all name nobody.
+    /// The targets. Empty for kinds that affect the whole cluster.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = Node> {
-        self.who.iter().map(|who| who.node())
+        self.targets.iter().map(|process| process.node())
     }
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Member(number) => write!(f, "m{number}"),
@@ -167,25 +168,25 @@ impl fmt::Display for Who {
     }
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for PlannedFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "at {} for {} {}", span(self.at), span(self.lasts), self.fault.name)?;
-        self.who.iter().try_for_each(|who| write!(f, " {who}"))?;
+        self.targets.iter().try_for_each(|process| write!(f, " {process}"))?;
         if self.amount > 0 { write!(f, " {}", self.amount) } else { Ok(()) }
     }
 }
 
-impl fmt::Debug for Step {
+impl fmt::Debug for PlannedFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-impl PartialEq for Step {
+impl PartialEq for PlannedFault {
     fn eq(&self, other: &Self) -> bool {
         let data = |step: &Self| (step.at, step.lasts, step.fault.name, step.amount);
-        data(self) == data(other) && self.who == other.who
+        data(self) == data(other) && self.targets == other.targets
     }
 }
 
-impl Eq for Step {}
+impl Eq for PlannedFault {}

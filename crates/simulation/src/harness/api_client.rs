@@ -1,7 +1,7 @@
-//! The API below the socket: requests travel over simulated sessions to the `ApiServer` of a member, answers and watches come back.
-//! A frame of JSON there, a frame with the code back, then the body. It adds nothing to what the server says.
+//! Carries API requests over simulated sessions to a member's `ApiServer`, in place of HTTP. The client sends one JSON
+//! frame. The server returns a frame with the status code, then the body.
 use crate::adapters::sessions::{Addresses, Endpoint};
-use crate::evidence::api_calls::{ApiCall, Speech};
+use crate::evidence::api_calls::{ApiCall, ApiCalls};
 use crate::world::trace::Node;
 use api::user::UserInfo;
 use apiserver::http::request::{Content, Request};
@@ -18,37 +18,37 @@ use serde_json::Value;
 use std::pin::pin;
 use std::time::Duration;
 
-/// Who clients are that need not be told apart.
-pub(crate) const MASTER: &str = "simulated";
+/// The default user of simulated clients.
+pub(crate) const DEFAULT_USER: &str = "simulated";
 /// How long a client waits for an answer.
-const ANSWER_MAX: Duration = Duration::from_secs(12);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// One request. What is empty is not sent.
+/// One request. Empty fields are not sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Asked {
+pub(crate) struct ApiRequest {
     pub(crate) method: String,
     pub(crate) path: String,
     pub(crate) content_type: String,
     pub(crate) body: Value,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) accept: String,
-    /// Whom the transport proves; without it, and without a token, a member of `system:masters`.
+    /// The user of the client certificate. Without a user and a token, the client is in `system:masters`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) user: String,
-    /// In whose name (`Impersonate-User`).
+    /// The `Impersonate-User` header.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) acts_as: String,
-    /// A bearer token; the transport proves nobody then.
+    /// A bearer token, used in place of a client certificate.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) token: String,
-    /// The name of the request in the log (`Audit-Id`).
+    /// The `Audit-Id` header, which identifies the request in the log.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) audit_id: String,
 }
 
-impl Asked {
-    /// Who asks, if it is somebody who may little.
+impl ApiRequest {
+    /// Describes the user. Empty for the default user, who has all permissions.
     fn by(&self) -> String {
         match (self.user.as_str(), self.acts_as.as_str()) {
             ("", "") if self.token.is_empty() => String::new(),
@@ -60,24 +60,24 @@ impl Asked {
     }
 }
 
-/// What a client was told.
+/// The result of a request.
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
+pub(crate) enum ApiResponse {
     Answer(u16, Value),
-    /// No answer: it may have been done.
+    /// No response arrived. The request may have taken effect.
     Unknown,
 }
 
-/// Serves a member's API at its endpoint, until the member ends.
+/// Serves a member's API until the member stops.
 pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer) {
-    while let Some(knock) = endpoint.accept().await {
+    while let Some(incoming) = endpoint.accept().await {
         let api = api.clone();
         rt::spawn("api session", async move {
-            let Ok(session) = knock.await else { return };
+            let Ok(session) = incoming.await else { return };
             while let Ok((sender, receiver)) = session.accept().await {
                 let (api, session) = (api.clone(), session.clone());
                 rt::spawn("request", async move {
-                    let answering = pin!(answer(&api, sender, receiver));
+                    let answering = pin!(respond(&api, sender, receiver));
                     // As with a real server, a request ends with its connection.
                     select(answering, pin!(session.closed())).await;
                 });
@@ -86,9 +86,9 @@ pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer) {
     }
 }
 
-async fn answer(api: &ApiServer, mut sender: Sender, mut receiver: Receiver) {
-    let Ok(Some(asked)) = receiver.json::<Asked>().await else { return };
-    let Some(request) = request(asked) else { return };
+async fn respond(api: &ApiServer, mut sender: Sender, mut receiver: Receiver) {
+    let Ok(Some(request)) = receiver.json::<ApiRequest>().await else { return };
+    let Some(request) = build_request(request) else { return };
     let response = api.handle(request).await;
     if sender.json(&response.code.as_u16()).await.is_err() {
         return;
@@ -104,32 +104,32 @@ async fn answer(api: &ApiServer, mut sender: Sender, mut receiver: Receiver) {
         }
         Content::Upgrade(_) => return,
     }
-    // The client may be gone.
+    // The client may have disconnected.
     let _ = sender.finish().await;
 }
 
-fn request(asked: Asked) -> Option<Request> {
+fn build_request(request: ApiRequest) -> Option<Request> {
     let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_str(&asked.content_type).ok()?);
-    let bearer = if asked.token.is_empty() { String::new() } else { format!("Bearer {}", asked.token) };
+    headers.insert(CONTENT_TYPE, HeaderValue::from_str(&request.content_type).ok()?);
+    let bearer = if request.token.is_empty() { String::new() } else { format!("Bearer {}", request.token) };
     let others = [
-        ("accept", &asked.accept),
-        ("impersonate-user", &asked.acts_as),
+        ("accept", &request.accept),
+        ("impersonate-user", &request.acts_as),
         ("authorization", &bearer),
-        ("audit-id", &asked.audit_id),
+        ("audit-id", &request.audit_id),
     ];
     for (name, value) in others.into_iter().filter(|(_, value)| !value.is_empty()) {
         headers.insert(name, HeaderValue::from_str(value).ok()?);
     }
-    let body = if asked.body.is_null() { Vec::new() } else { serde_json::to_vec(&asked.body).ok()? };
-    let user = match asked.user.as_str() {
-        "" if !asked.token.is_empty() => None,
-        "" => Some(UserInfo::new(MASTER, &["system:masters"])),
+    let body = if request.body.is_null() { Vec::new() } else { serde_json::to_vec(&request.body).ok()? };
+    let user = match request.user.as_str() {
+        "" if !request.token.is_empty() => None,
+        "" => Some(UserInfo::new(DEFAULT_USER, &["system:masters"])),
         user => Some(UserInfo::new(user, &[])),
     };
     Some(Request {
-        method: Method::from_bytes(asked.method.as_bytes()).ok()?,
-        uri: asked.path.parse().ok()?,
+        method: Method::from_bytes(request.method.as_bytes()).ok()?,
+        uri: request.path.parse().ok()?,
         headers,
         body: body.into(),
         user,
@@ -137,60 +137,66 @@ fn request(asked: Asked) -> Option<Request> {
     })
 }
 
-/// What an answer says, in JSON or protobuf; null if it is neither.
-fn read(body: &[u8]) -> Value {
+/// Decodes a JSON or protobuf body. Returns null for any other body.
+fn decode_body(body: &[u8]) -> Value {
     if body.starts_with(b"k8s\0") {
         return api::codec::protobuf::parse(body).unwrap_or_default();
     }
     serde_json::from_slice(body).unwrap_or_default()
 }
 
-/// One client's way to the API: one member at a time, the next when it fails.
-pub(crate) struct Client {
+/// An API client. It uses one member at a time, and switches to the next after a failure.
+pub(crate) struct ApiClient {
     endpoint: Endpoint,
     members: Vec<String>,
     turn: usize,
     session: Option<Session>,
-    speech: Speech,
+    api_calls: ApiCalls,
 }
 
-impl Client {
-    pub(crate) fn new(addresses: &Addresses, node: Node, members: &[String], speech: &Speech) -> Self {
+impl ApiClient {
+    pub(crate) fn new(addresses: &Addresses, node: Node, members: &[String], api_calls: &ApiCalls) -> Self {
         let endpoint = Endpoint::new(addresses, node, Peer::Member(format!("client {}", node.0)), None);
-        Self { endpoint, members: members.to_vec(), turn: usize::from(node.0), session: None, speech: speech.clone() }
+        Self {
+            endpoint,
+            members: members.to_vec(),
+            turn: usize::from(node.0),
+            session: None,
+            api_calls: api_calls.clone(),
+        }
     }
 
-    /// Goes to another member from now on.
+    /// Uses the next member for later requests.
     pub(crate) fn turn(&mut self) {
         self.session = None;
         self.turn += 1;
     }
 
-    /// Asks once.
-    pub(crate) async fn ask(&mut self, method: &str, path: &str, body: Value) -> Told {
+    /// Sends a JSON request as the default user, without retries.
+    pub(crate) async fn ask(&mut self, method: &str, path: &str, body: Value) -> ApiResponse {
         let content_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let (method, path, content_type) = (method.into(), path.into(), content_type.into());
-        self.send(Asked { method, path, content_type, body, ..Asked::default() }).await
+        self.send(ApiRequest { method, path, content_type, body, ..ApiRequest::default() }).await
     }
 
-    /// Sends a request once.
-    pub(crate) async fn send(&mut self, asked: Asked) -> Told {
-        let name = asked.body["metadata"]["name"].as_str().map(str::to_owned);
+    /// Sends a request without retries, and records the call if a response arrives.
+    pub(crate) async fn send(&mut self, request: ApiRequest) -> ApiResponse {
+        let name = request.body["metadata"]["name"].as_str().map(str::to_owned);
         let begin = rt::now();
-        let Some((code, body)) = self.bytes(&asked).await else {
+        let Some((code, body)) = self.bytes(&request).await else {
             self.turn();
-            return Told::Unknown;
+            return ApiResponse::Unknown;
         };
-        let (answer, by, Asked { method, path, .. }) = (read(&body), asked.by(), asked);
-        let said = ApiCall { begin: begin.0, end: rt::now().0, method, path, name, by, code, answer: answer.clone() };
-        self.speech.add(said);
-        Told::Answer(code, answer)
+        let (answer, by, ApiRequest { method, path, .. }) = (decode_body(&body), request.by(), request);
+        let call = ApiCall { begin: begin.0, end: rt::now().0, method, path, name, by, code, answer: answer.clone() };
+        self.api_calls.add(call);
+        ApiResponse::Answer(code, answer)
     }
 
-    /// The code and the bytes of an answer, if there is one in time.
-    pub(crate) async fn bytes(&mut self, asked: &Asked) -> Option<(u16, Vec<u8>)> {
-        let answer = rt::timeout(ANSWER_MAX, async {
-            let (code, mut receiver) = self.open(asked).await?;
+    /// Returns the status code and the raw body, or `None` if the connection fails or times out.
+    pub(crate) async fn bytes(&mut self, request: &ApiRequest) -> Option<(u16, Vec<u8>)> {
+        let answer = rt::timeout(RESPONSE_TIMEOUT, async {
+            let (code, mut receiver) = self.open(request).await?;
             let mut body = Vec::new();
             while let Some(frame) = receiver.frame().await.ok()? {
                 body.extend_from_slice(&frame);
@@ -200,18 +206,19 @@ impl Client {
         answer.await.flatten()
     }
 
-    /// Asks for a stream: the code, and where its pieces come.
+    /// Starts a streaming GET. Returns the status code and the receiver of the body.
     pub(crate) async fn stream(&mut self, path: &str) -> Option<(u16, Receiver)> {
         let json = "application/json".to_owned();
-        let asked = Asked { method: "GET".into(), path: path.into(), content_type: json, ..Asked::default() };
-        let opened = rt::timeout(ANSWER_MAX, self.open(&asked)).await.flatten();
+        let request =
+            ApiRequest { method: "GET".into(), path: path.into(), content_type: json, ..ApiRequest::default() };
+        let opened = rt::timeout(RESPONSE_TIMEOUT, self.open(&request)).await.flatten();
         if opened.is_none() {
             self.turn();
         }
         opened
     }
 
-    async fn open(&mut self, asked: &Asked) -> Option<(u16, Receiver)> {
+    async fn open(&mut self, request: &ApiRequest) -> Option<(u16, Receiver)> {
         let session = match &self.session {
             Some(session) => session.clone(),
             None => {
@@ -221,7 +228,7 @@ impl Client {
             }
         };
         let (mut sender, mut receiver) = session.open().await.ok()?;
-        sender.json(asked).await.ok()?;
+        sender.json(request).await.ok()?;
         sender.finish().await.ok()?;
         let code = receiver.json::<u16>().await.ok()??;
         Some((code, receiver))

@@ -1,5 +1,6 @@
-//! The authority of every simulated cluster, Ed25519: its signatures need no random numbers. Its certificate is published in the cluster and
-//! so stands in the log: one made anew would differ from run to run. It guards nothing but other simulated processes from one another.
+//! The certificate authority of all simulated clusters. It is fixed, because its certificate is written to the log,
+//! which must be equal in every run of a seed. Ed25519 signatures need no random numbers. The key protects nothing
+//! real.
 
 pub(crate) const CERTIFICATE: &str = "\
 -----BEGIN CERTIFICATE-----\n\

@@ -1,7 +1,7 @@
-//! A real cluster's past as the beginning of simulated ones: its log, its nodes by name and size, and what of it was not at rest.
-//! It reads a log once and shares it between runs; nothing is written to where it came from.
+//! The log of a real cluster as the initial state of simulated runs. The log is read once, shared between runs, and
+//! never modified.
 use super::addresses::{FOUNDER, info};
-use super::convergence::workloads::restless;
+use super::convergence::workloads::unconverged;
 use crate::adapters::disk::Files;
 use crate::scenario::size::{NODE_CORES, NODE_MEMORY_BYTES, NODES_MAX};
 use crate::world::clock::WALL_START_MILLIS;
@@ -17,89 +17,98 @@ use store::log::Log;
 use store::state::State;
 use store::view::View;
 
-/// Cloning it clones the handle; two are equal if they are the same.
+/// A shared handle to a backup. Two handles are equal if one is a clone of the other.
 #[derive(Clone)]
-pub struct Backup(Arc<Inner>);
+pub struct Backup(Arc<BackupContents>);
 
-struct Inner {
+struct BackupContents {
     files: Files,
     /// The state before the log's first entry.
     begun: State,
     view: View,
-    nodes: Vec<Seat>,
-    restless: BTreeSet<Uid>,
+    nodes: Vec<BackupNode>,
+    unconverged: BTreeSet<Uid>,
 }
 
-/// A node of the real cluster: what its simulated machine is like. It has what any simulated node has beside, for the pods of the clients.
-pub(crate) struct Seat {
+/// A node of the real cluster. Its capacity is the real one plus that of a simulated node, so that the workloads' pods
+/// fit too.
+pub(crate) struct BackupNode {
     pub(crate) name: String,
     pub(crate) cores: u64,
     pub(crate) memory_bytes: u64,
 }
 
 impl Backup {
-    /// What a stopped member's log holds and knows to be committed.
+    /// Reads the committed part of a stopped member's log.
     ///
     /// # Errors
-    /// One line: if it cannot be read, or has no nodes or too many.
+    /// If the log cannot be read, or the cluster has no nodes or too many.
     pub fn read(log: &Log) -> Result<Self, String> {
         let disk = MemoryDisk::default();
-        consensus::import_log(log, &info(FOUNDER), Arc::new(disk.clone())).map_err(|why| why.to_string())?;
-        let copy = Log::open(Arc::new(disk.clone()), store::log::Options::default()).map_err(|why| why.to_string())?;
+        consensus::import_log(log, &info(FOUNDER), Arc::new(disk.clone())).map_err(|error| error.to_string())?;
+        let copy =
+            Log::open(Arc::new(disk.clone()), store::log::Options::default()).map_err(|error| error.to_string())?;
         let base = History::open(copy.reader().clone()).and_then(|history| history.beginning());
-        let base = base.map_err(|why| why.to_string())?;
+        let base = base.map_err(|error| error.to_string())?;
         let begun = base.state.clone();
-        let replayed = store::replay::replay(&copy, Some(base), &mut |_| false).map_err(|why| why.to_string())?;
+        let replayed = store::replay::replay(&copy, Some(base), &mut |_| false).map_err(|error| error.to_string())?;
         let view = replayed.state.view();
-        let nodes: Vec<Seat> = view.list("nodes", None).map(|node| seat(&node.key.name, &node.value())).collect();
+        let nodes: Vec<BackupNode> =
+            view.list("nodes", None).map(|node| backup_node(&node.key.name, &node.value())).collect();
         if nodes.is_empty() || nodes.len() > usize::from(NODES_MAX) {
-            return Err(format!("it has {} nodes, and 1 to {NODES_MAX} can be simulated", nodes.len()));
+            return Err(format!("the cluster has {} nodes, but only 1 to {NODES_MAX} can be simulated", nodes.len()));
         }
-        let restless = restless(&view);
-        Ok(Self(Arc::new(Inner { files: disk.contents().into_iter().collect(), begun, view, nodes, restless })))
+        let unconverged = unconverged(&view);
+        Ok(Self(Arc::new(BackupContents {
+            files: disk.contents().into_iter().collect(),
+            begun,
+            view,
+            nodes,
+            unconverged,
+        })))
     }
 
-    /// How many nodes it has.
+    /// The number of nodes.
     #[must_use]
     pub fn count(&self) -> u16 {
         u16::try_from(self.0.nodes.len()).unwrap_or(u16::MAX)
     }
 
-    /// What the first member has on its disk when it starts.
+    /// The initial files of the first member's disk.
     pub(crate) fn files(&self) -> &Files {
         &self.0.files
     }
 
     /// The state before the log's first entry.
-    pub(crate) fn begun(&self) -> &State {
+    pub(crate) fn initial_state(&self) -> &State {
         &self.0.begun
     }
 
-    /// The node of this number, from 1 on.
-    pub(crate) fn seat(&self, number: u16) -> Option<&Seat> {
+    /// Returns a node by its number, counted from 1.
+    pub(crate) fn backup_node(&self, number: u16) -> Option<&BackupNode> {
         self.0.nodes.get(usize::from(number).checked_sub(1)?)
     }
 
-    /// What was not at rest when it was made, by uid: a run need not bring that to rest.
-    pub(crate) fn restless(&self) -> &BTreeSet<Uid> {
-        &self.0.restless
+    /// The objects that had not converged in the backup. A run does not wait for them.
+    pub(crate) fn unconverged(&self) -> &BTreeSet<Uid> {
+        &self.0.unconverged
     }
 
-    /// By how much clocks are ahead of where a simulation begins, so that time goes on after the last entry: milliseconds.
+    /// Milliseconds to add to all wall clocks, so that the run starts after the last entry.
     pub(crate) fn later_millis(&self) -> u64 {
         let start = u64::try_from(WALL_START_MILLIS).unwrap_or(0);
         (self.0.view.time().0 + 1_000).saturating_sub(start)
     }
 }
 
-fn seat(name: &str, node: &Value) -> Seat {
+fn backup_node(name: &str, node: &Value) -> BackupNode {
     let capacity = &node["status"]["capacity"];
     let amount = |resource: &str| {
         let thousandths = thousandths(capacity[resource].as_str().unwrap_or("0"));
         u64::try_from(thousandths / 1_000).unwrap_or(0)
     };
     let cores = amount("cpu").saturating_add(NODE_CORES);
-    Seat { name: name.to_owned(), cores, memory_bytes: amount("memory").saturating_add(NODE_MEMORY_BYTES) }
+    BackupNode { name: name.to_owned(), cores, memory_bytes: amount("memory").saturating_add(NODE_MEMORY_BYTES) }
 }
 
 impl PartialEq for Backup {
@@ -118,13 +127,13 @@ impl fmt::Debug for Backup {
 
 impl fmt::Display for Backup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Inner { view, nodes, restless, .. } = &*self.0;
+        let BackupContents { view, nodes, unconverged, .. } = &*self.0;
         let (revision, time, objects) = (view.revision().0, view.time().rfc3339(), view.all().count());
         write!(
             f,
-            "revision {revision} of {time}, {objects} objects, {} nodes; not at rest there, and need not come to rest: {}",
+            "revision {revision} of {time}, {objects} objects, {} nodes; {} objects had not converged and are not waited for",
             nodes.len(),
-            restless.len()
+            unconverged.len()
         )
     }
 }

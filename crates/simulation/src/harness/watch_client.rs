@@ -1,56 +1,61 @@
-//! A client that lists once and then watches, through whichever member answers, from where it was when a connection broke. It writes
-//! down what it was given and checks nothing.
-use super::api_client::{Client, Told};
-use crate::evidence::{Seen, Watched, Watches};
+//! An API client that lists and then watches, and resumes on any member after a disconnect. It records the events that
+//! it receives.
+use super::api_client::{ApiClient, ApiResponse};
+use crate::evidence::{ApiWatch, ApiWatches, ReceivedEvent};
 use serde_json::Value;
 use std::time::Duration;
 
-const PAUSE: Duration = Duration::from_millis(200);
-/// A connection on which nothing comes for so long is given up.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The client closes a connection that is idle for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(crate) struct Watcher {
-    client: Client,
-    watches: Watches,
+pub(crate) struct ApiWatcher {
+    client: ApiClient,
+    watches: ApiWatches,
     resource: &'static str,
     path: &'static str,
     label: Option<(&'static str, &'static str)>,
 }
 
-impl Watcher {
-    /// Of pods, all or those with a label.
-    pub(crate) fn of_pods(client: Client, watches: &Watches, label: Option<(&'static str, &'static str)>) -> Self {
+impl ApiWatcher {
+    /// Creates a watcher of all pods, or of those with `label`.
+    pub(crate) fn of_pods(
+        client: ApiClient,
+        watches: &ApiWatches,
+        label: Option<(&'static str, &'static str)>,
+    ) -> Self {
         Self { client, watches: watches.clone(), resource: "pods", path: "/api/v1/pods", label }
     }
 
-    /// Watches for ever.
+    /// Watches until the run ends.
     pub(crate) async fn work(mut self) {
         loop {
             let Some(from) = self.list().await else {
-                rt::sleep(PAUSE).await;
+                rt::sleep(RETRY_DELAY).await;
                 continue;
             };
             let (resource, label) = (self.resource, self.label);
-            let number = self.watches.begin(Watched { resource, label, from, seen: Vec::new(), ..Watched::default() });
+            let number =
+                self.watches.begin(ApiWatch { resource, label, from, seen: Vec::new(), ..ApiWatch::default() });
             let mut at = from;
             while follow(&mut self.client, &self.watches, (number, self.path, label), &mut at, None).await {
-                rt::sleep(PAUSE).await;
+                rt::sleep(RETRY_DELAY).await;
             }
         }
     }
 
     async fn list(&mut self) -> Option<u64> {
         match self.client.ask("GET", self.path, Value::Null).await {
-            Told::Answer(200, list) => list["metadata"]["resourceVersion"].as_str()?.parse().ok(),
+            ApiResponse::Answer(200, list) => list["metadata"]["resourceVersion"].as_str()?.parse().ok(),
             _ => None,
         }
     }
 }
 
-/// One connection, for so many seconds or for as long as it goes; false if what it wants is no longer kept.
+/// Watches over one connection, for `seconds` or until it breaks. Returns false if the revision has expired.
 pub(crate) async fn follow(
-    client: &mut Client,
-    watches: &Watches,
+    client: &mut ApiClient,
+    watches: &ApiWatches,
     (number, path, label): (usize, &str, Option<(&str, &str)>),
     at: &mut u64,
     seconds: Option<u64>,
@@ -61,8 +66,8 @@ pub(crate) async fn follow(
     let Some((200, mut receiver)) = client.stream(&path).await else { return true };
     watches.with(|all| all[number].connections += 1);
     let mut text = Vec::new();
-    // Silence is not waited out: who serves it may be gone for good (client-go asks after 30 seconds).
-    while let Some(Ok(Some(piece))) = rt::timeout(SILENCE_MAX, receiver.frame()).await {
+    // The server of an idle connection may be dead (client-go sends a ping after 30 seconds).
+    while let Some(Ok(Some(piece))) = rt::timeout(IDLE_TIMEOUT, receiver.frame()).await {
         text.extend_from_slice(&piece);
         while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = text.drain(..=end).collect();
@@ -77,7 +82,7 @@ pub(crate) async fn follow(
             let revision: u64 = word(&meta["resourceVersion"]).parse().unwrap_or(0);
             *at = revision.max(*at);
             if event["type"] != "BOOKMARK" {
-                let seen = Seen { what: word(&event["type"]), uid: word(&meta["uid"]), revision };
+                let seen = ReceivedEvent { what: word(&event["type"]), uid: word(&meta["uid"]), revision };
                 watches.with(|all| all[number].seen.push(seen));
             }
         }

@@ -63,7 +63,7 @@ impl Story {
         let logs = vec![MemberLog { member: Node(1), records: self.records }];
         let mut members = LogEvidence { logs, ..LogEvidence::default() };
         members.fold();
-        Evidence { deeds: commands::read(&members), members, ..Evidence::default() }
+        Evidence { commands: commands::read(&members), members, ..Evidence::default() }
     }
 }
 

@@ -3,7 +3,7 @@
 //! later is told of less; nobody is told of what was not; a list is the state of the one revision that it names, a page of the one that its
 //! token was given with, and a read of the past of the one that was asked for, whenever it is asked.
 use crate::evidence::Evidence;
-use crate::evidence::api_calls::{ApiCall, Named, named};
+use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::log::Reference;
 use crate::world::clock::Nanos;
 use api::object::key::Key;
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let (spoken, reference) = (&evidence.spoken, &evidence.members.reference);
-    let sightings = &evidence.members.history.sightings;
+    let (spoken, reference) = (&evidence.api_calls, &evidence.members.reference);
+    let sightings = &evidence.members.history.observed_states;
     if sightings.is_empty() {
         return answers(spoken, reference, bounds(spoken, reference).into_iter());
     }
@@ -26,7 +26,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 fn bounds(spoken: &[ApiCall], reference: &Reference) -> Vec<(Nanos, u64)> {
     let lists = spoken.iter().filter(|one| {
         let whole = one.code == 200 && one.method == "GET" && !one.path.contains("continue=");
-        whole && matches!(named(&one.path), Named::All { .. })
+        whole && matches!(parse_path(&one.path), PathTarget::All { .. })
     });
     let mut lists: Vec<_> = lists.map(|one| (one.begin, revision(&one.answer))).collect();
     lists.sort_unstable();
@@ -149,7 +149,7 @@ impl<'a> Past<'a> {
 
     fn fits(&self, one: &ApiCall, within: (u64, u64)) -> Result<(), String> {
         if let Some((then, path)) = as_of(&one.path) {
-            let Named::All { resource, namespace } = named(path) else { return Ok(()) };
+            let PathTarget::All { resource, namespace } = parse_path(path) else { return Ok(()) };
             let then = self.whole(then);
             return if one.code == 200 {
                 self.list(one, (&resource, namespace.as_deref()), (then, then))
@@ -161,18 +161,19 @@ impl<'a> Past<'a> {
         if dry(&one.path) && one.code < 300 {
             return Ok(());
         }
-        if let (Some(then), Named::All { resource, namespace }, 200) = (exactly(&one.path), named(&one.path), one.code)
+        if let (Some(then), PathTarget::All { resource, namespace }, 200) =
+            (exactly(&one.path), parse_path(&one.path), one.code)
         {
             let then = self.whole(then);
             return self.list(one, (&resource, namespace.as_deref()), (then, then));
         }
-        match (named(&one.path), one.method.as_str(), one.code) {
-            (Named::One(key), "PUT" | "PATCH", 200) if self.let_go(&key, &one.answer, within.1) => Ok(()),
-            (Named::One(key), "GET", 200) | (Named::One(key), "PUT" | "PATCH", 200 | 201) => {
+        match (parse_path(&one.path), one.method.as_str(), one.code) {
+            (PathTarget::One(key), "PUT" | "PATCH", 200) if self.let_go(&key, &one.answer, within.1) => Ok(()),
+            (PathTarget::One(key), "GET", 200) | (PathTarget::One(key), "PUT" | "PATCH", 200 | 201) => {
                 self.version(&key, &one.answer, within)
             }
-            (Named::One(key), "GET", 404) => self.held(&key, within, |event| event.is_none_or(gone), "absent"),
-            (Named::All { resource, namespace }, "POST", code) => {
+            (PathTarget::One(key), "GET", 404) => self.held(&key, within, |event| event.is_none_or(gone), "absent"),
+            (PathTarget::All { resource, namespace }, "POST", code) => {
                 let Some(name) = &one.name else { return Ok(()) };
                 let key = Key::new(&resource, namespace.as_deref().unwrap_or_default(), name);
                 match code {
@@ -183,7 +184,7 @@ impl<'a> Past<'a> {
                     _ => Ok(()),
                 }
             }
-            (Named::All { resource, namespace }, "GET", 200) => {
+            (PathTarget::All { resource, namespace }, "GET", 200) => {
                 self.list(one, (&resource, namespace.as_deref()), within)
             }
             _ => Ok(()),
@@ -382,18 +383,19 @@ mod tests {
     fn without_a_look_into_the_members_a_later_list_bounds_what_was_there() {
         let list = |revision: &str, items: Value| json!({"metadata": {"resourceVersion": revision}, "items": items});
         let early = spoken(1, "GET", ALL, 200, list("1", json!([version(1)])));
-        let mut whole = Evidence { spoken: vec![early, spoken(2, "GET", ONE, 200, version(2))], ..Evidence::default() };
+        let mut whole =
+            Evidence { api_calls: vec![early, spoken(2, "GET", ONE, 200, version(2))], ..Evidence::default() };
         whole.members.reference = reference();
         assert_eq!(check(&whole), Ok(()));
         // The list came after it, and knows only of 1.
-        whole.spoken[1].begin = 3;
-        whole.spoken[1].end = 8;
+        whole.api_calls[1].begin = 3;
+        whole.api_calls[1].end = 8;
         assert!(check(&whole).is_err_and(|found| found.contains("not of 2")), "told of 2, a list of 1 later");
-        whole.spoken.truncate(1);
-        whole.spoken.push(spoken(0, "GET", ONE, 404, json!({})));
+        whole.api_calls.truncate(1);
+        whole.api_calls.push(spoken(0, "GET", ONE, 404, json!({})));
         assert_eq!(check(&whole), Ok(()), "it was not made yet");
-        whole.spoken.insert(0, spoken(0, "GET", ALL, 200, list("1", json!([version(1)]))));
-        whole.spoken[2] = ApiCall { begin: 6, end: 8, ..spoken(0, "GET", ONE, 404, json!({})) };
+        whole.api_calls.insert(0, spoken(0, "GET", ALL, 200, list("1", json!([version(1)]))));
+        whole.api_calls[2] = ApiCall { begin: 6, end: 8, ..spoken(0, "GET", ONE, 404, json!({})) };
         assert!(
             check(&whole).is_err_and(|found| found.contains("never absent")),
             "made, and not deleted before the list"

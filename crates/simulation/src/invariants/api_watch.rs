@@ -1,6 +1,6 @@
 //! A watch of the API sees each change that it asked for, once, in order, and the last one once all is at rest (Kubernetes' API: efficient
 //! detection of changes; a watch from a resourceVersion). It is told that its past is no longer kept only where somebody keeps little.
-use crate::evidence::{Evidence, Seen, Watched};
+use crate::evidence::{ApiWatch, Evidence, ReceivedEvent};
 use api::object::Object;
 use api::watch_event::{EventType, WatchEvent};
 
@@ -8,7 +8,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     evidence.watches.iter().try_for_each(|watched| one(evidence, watched))
 }
 
-fn one(evidence: &Evidence, watched: &Watched) -> Result<(), String> {
+fn one(evidence: &Evidence, watched: &ApiWatch) -> Result<(), String> {
     let who = format!("the watch of {} {:?} after revision {}", watched.resource, watched.label, watched.from);
     let events = evidence.members.reference.events.iter().filter(|event| event.revision.0 > watched.from);
     let within = |event: &&std::sync::Arc<WatchEvent>| watched.left.is_none_or(|left| event.revision.0 <= left);
@@ -20,7 +20,7 @@ fn one(evidence: &Evidence, watched: &Watched) -> Result<(), String> {
         }
     }
     match wanted.next() {
-        _ if watched.expired && evidence.forgets => Ok(()),
+        _ if watched.expired && evidence.watches_may_expire => Ok(()),
         _ if watched.expired => Err(format!("{who} was told 410, and nobody forgets anything")),
         Some(missed) => Err(format!("{who} was not given {missed:?}, after {} events", watched.seen.len())),
         None => Ok(()),
@@ -28,7 +28,7 @@ fn one(evidence: &Evidence, watched: &Watched) -> Result<(), String> {
 }
 
 /// How a watcher must be told of an event, if it must.
-fn told(event: &WatchEvent, watched: &Watched) -> Option<Seen> {
+fn told(event: &WatchEvent, watched: &ApiWatch) -> Option<ReceivedEvent> {
     if &*event.object.key.resource != watched.resource {
         return None;
     }
@@ -45,7 +45,7 @@ fn told(event: &WatchEvent, watched: &Watched) -> Option<Seen> {
         EventType::Deleted if is => "DELETED",
         _ => return None,
     };
-    Some(Seen { what: what.into(), uid: event.object.uid.to_string(), revision: event.revision.0 })
+    Some(ReceivedEvent { what: what.into(), uid: event.object.uid.to_string(), revision: event.revision.0 })
 }
 
 #[cfg(test)]
@@ -56,10 +56,10 @@ mod tests {
     #[test]
     fn breaks_are_found() {
         let mut whole = Story::default().put("a", "pods", pod("p", "", 1)).put("s", "pods", pod("p", "n1", 1)).whole();
-        let told = |whole: &Evidence, watched: &Watched| {
+        let told = |whole: &Evidence, watched: &ApiWatch| {
             whole.members.reference.events.iter().filter_map(|event| told(event, watched)).collect::<Vec<_>>()
         };
-        let mut watched = Watched { resource: "pods", connections: 1, ..Watched::default() };
+        let mut watched = ApiWatch { resource: "pods", connections: 1, ..ApiWatch::default() };
         watched.seen = told(&whole, &watched);
         assert_eq!(watched.seen.iter().map(|seen| seen.what.as_str()).collect::<Vec<_>>(), ["ADDED", "MODIFIED"]);
         whole.watches = vec![watched.clone()];
@@ -71,7 +71,7 @@ mod tests {
         assert!(check(&whole).is_err_and(|found| found.contains("was not given")));
         whole.watches[0].expired = true;
         assert!(check(&whole).is_err_and(|found| found.contains("410")));
-        whole.forgets = true;
+        whole.watches_may_expire = true;
         assert_eq!(check(&whole), Ok(()), "whoever keeps little may say so");
         watched.left = Some(1);
         watched.seen.pop();

@@ -2,7 +2,7 @@
 //! let it pass in its note. Who is no member of `system:masters` stands in the log only where a role in that namespace says so, and was
 //! answered only there. Roles are read anew here, without production's; those of the whole cluster are believed.
 use crate::evidence::Evidence;
-use crate::evidence::api_calls::{ApiCall, Named, named};
+use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::commands::AppliedCommand;
 use crate::workloads::PLACE;
 use api::watch_event::{EventType, WatchEvent};
@@ -24,19 +24,19 @@ struct Rights {
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut rights = Rights::default();
-    for deed in &evidence.deeds {
+    for deed in &evidence.commands {
         rights.judge(deed)?;
         deed.changes.iter().filter(|event| event.act != EventType::Deleted).for_each(|event| rights.fold(event));
     }
-    evidence.spoken.iter().try_for_each(answered)
+    evidence.api_calls.iter().try_for_each(answered)
 }
 
 /// That who may little was answered in their own place alone.
 fn answered(one: &ApiCall) -> Result<(), String> {
-    let own = match named(&one.path) {
-        Named::One(key) => *key.resource == *MAPS && *key.namespace == *PLACE,
-        Named::All { resource, namespace } => resource == MAPS && namespace.as_deref() == Some(PLACE),
-        Named::Other => false,
+    let own = match parse_path(&one.path) {
+        PathTarget::One(key) => *key.resource == *MAPS && *key.namespace == *PLACE,
+        PathTarget::All { resource, namespace } => resource == MAPS && namespace.as_deref() == Some(PLACE),
+        PathTarget::Other => false,
     };
     // In another's name who may not is nobody at all.
     let may = own && !one.by.contains(" as ");
@@ -139,7 +139,7 @@ mod tests {
 
     fn judged(resource: &str, object: Value, actor: &str, rule: &str) -> Result<(), String> {
         let mut whole = story().put(actor, resource, object).whole();
-        let last = whole.deeds.last_mut().expect("a deed");
+        let last = whole.commands.last_mut().expect("a deed");
         last.note = json!({"audit": "1", "rule": rule}).to_string().into();
         check(&whole)
     }
@@ -166,7 +166,7 @@ mod tests {
         let told = |by: &str, path: &str, code| {
             let (method, path, by) = ("GET".to_owned(), path.to_owned(), by.to_owned());
             let spoken = vec![ApiCall { begin: 0, end: 1, method, path, name: None, by, code, answer: Value::Null }];
-            check(&Evidence { spoken, ..story().whole() })
+            check(&Evidence { api_calls: spoken, ..story().whole() })
         };
         let (own, other) = ("/api/v1/namespaces/verbs/configmaps/m", "/api/v1/namespaces/beside/configmaps");
         assert_eq!(told("bob", own, 200), Ok(()));

@@ -3,8 +3,8 @@
 use crate::evidence::log::LogEvidence;
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
-    let calm = &evidence.calm;
-    if let Some(ill) = calm.members.iter().find_map(|after| Some((after.member, after.illness.as_ref()?))) {
+    let calm = &evidence.recovery;
+    if let Some(ill) = calm.members.iter().find_map(|after| Some((after.member, after.unhealthy_reason.as_ref()?))) {
         return Err(format!("member {} serves nothing: {}", ill.0.0, ill.1));
     }
     if !calm.leader {
@@ -30,16 +30,16 @@ mod tests {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut behind = good.clone();
-        behind.calm.members[1].index -= 1;
+        behind.recovery.members[1].index -= 1;
         assert!(check(&behind).is_err_and(|found| found.contains("differ")));
         let mut ill = good.clone();
-        ill.calm.members[1].illness = Some("disk".into());
+        ill.recovery.members[1].unhealthy_reason = Some("disk".into());
         assert!(check(&ill).is_err_and(|found| found.contains("serves nothing")));
         let mut silent = good.clone();
-        silent.calm.wrote = false;
+        silent.recovery.wrote = false;
         assert!(check(&silent).is_err_and(|found| found.contains("no write")));
         let mut headless = good;
-        headless.calm.leader = false;
+        headless.recovery.leader = false;
         assert!(check(&headless).is_err_and(|found| found.contains("leads")));
     }
 }

@@ -1,13 +1,21 @@
 //! No command takes effect twice, however often it was sent (its `id` makes a retry return the first outcome).
 //! Every written object names its command, so this needs no trust in the fold's own bookkeeping.
 use crate::evidence::log::LogEvidence;
+use crate::evidence::log_calls::LogOperation;
 use api::command::Outcome;
 use api::watch_event::EventType;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
+    // Only the objects of the workload `log` contain the id of their command.
+    let commands = evidence.history.calls.iter().filter_map(|call| match &call.operation {
+        LogOperation::Write(command) => Some(command),
+        LogOperation::Read(_) => None,
+    });
+    let keys: BTreeSet<_> = commands.flat_map(|command| &command.writes).map(|write| &write.key).collect();
+    let events = evidence.reference.events.iter().filter(|event| keys.contains(&event.object.key));
     let mut tokens = BTreeMap::new();
-    for event in evidence.reference.events.iter().filter(|event| event.act != EventType::Deleted) {
+    for event in events.filter(|event| event.act != EventType::Deleted) {
         let value = event.object.value();
         let token = value["data"]["token"].as_str().unwrap_or_default().to_owned();
         let place = (token, event.object.key.clone());

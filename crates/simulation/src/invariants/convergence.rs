@@ -3,10 +3,10 @@
 use crate::evidence::Evidence;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    if let Some(why) = &evidence.unrest {
+    if let Some(why) = &evidence.convergence_error {
         return Err(format!("it does not come to rest: {why}"));
     }
-    match evidence.noise.as_slice() {
+    match evidence.idle_writes.as_slice() {
         [] => Ok(()),
         noise => Err(format!(
             "{} commands while nothing was to be done: {}",
@@ -24,9 +24,9 @@ mod tests {
     fn breaks_are_found() {
         let mut whole = Evidence::default();
         assert_eq!(check(&whole), Ok(()));
-        whole.noise.push("somebody".into());
+        whole.idle_writes.push("somebody".into());
         assert!(check(&whole).is_err_and(|found| found.contains("1 commands")));
-        whole.unrest = Some("a pod does not run".into());
+        whole.convergence_error = Some("a pod does not run".into());
         assert!(check(&whole).is_err_and(|found| found.contains("does not come to rest")));
     }
 }

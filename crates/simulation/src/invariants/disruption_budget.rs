@@ -13,7 +13,7 @@ const BUDGETS: &str = "poddisruptionbudgets.policy";
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut evicted: BTreeSet<u128> = BTreeSet::new();
-    for deed in &evidence.deeds {
+    for deed in &evidence.commands {
         for event in deed.changes.iter().filter(|event| &*event.object.key.resource == BUDGETS) {
             for name in granted(event) {
                 let pod = deed.changes.iter().find(|change| {

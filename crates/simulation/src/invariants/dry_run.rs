@@ -5,7 +5,7 @@ use crate::workloads::{DRY, PLACE};
 use serde_json::Value;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    for deed in &evidence.deeds {
+    for deed in &evidence.commands {
         let note: Value = serde_json::from_str(&deed.note).unwrap_or_default();
         let name = note["audit"].as_str().unwrap_or_default();
         let Some(first) = deed.changes.first() else { continue };
@@ -36,7 +36,7 @@ mod tests {
             let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": PLACE, "name": "m"},
                 "data": {"k": value}});
             let mut whole = Story::default().put("a", "configmaps", map).whole();
-            whole.deeds[0].note = note.to_string().into();
+            whole.commands[0].note = note.to_string().into();
             check(&whole)
         };
         assert_eq!(whole("ann:1", json!({"audit": "1"})), Ok(()));

@@ -1,20 +1,20 @@
 //! What was acknowledged stands in the log for ever, with the outcome that was told; what was said not to have happened is
 //! not there (Raft's leader completeness).
 use crate::evidence::log::LogEvidence;
-use crate::evidence::log_calls::{Asked, Told};
+use crate::evidence::log_calls::{LogOperation, LogResult};
 use api::command::Outcome;
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     for call in &evidence.history.calls {
-        let Asked::Write(command) = &call.asked else { continue };
+        let LogOperation::Write(command) = &call.operation else { continue };
         let who = format!("client {}, command {:032x}", call.client.0, command.id.0);
         let placed = evidence.reference.commands.get(&command.id).and_then(|places| places.first());
-        match (&call.told, placed) {
-            (Told::Outcome(told), None) => return Err(format!("{who} was told {told:?} and is not in the log")),
-            (Told::Outcome(told), Some((index, outcome))) if !same(told, outcome) => {
+        match (&call.result, placed) {
+            (LogResult::Outcome(told), None) => return Err(format!("{who} was told {told:?} and is not in the log")),
+            (LogResult::Outcome(told), Some((index, outcome))) if !same(told, outcome) => {
                 return Err(format!("{who} was told {told:?}, the log at index {index} says {outcome:?}"));
             }
-            (Told::NotDone, Some((index, _))) => {
+            (LogResult::NotDone, Some((index, _))) => {
                 return Err(format!("{who} was told that it did not happen, and stands at index {index}"));
             }
             _ => {}
@@ -36,7 +36,7 @@ fn same(told: &Outcome, logged: &Outcome) -> bool {
 #[cfg(test)]
 mod tests {
     use super::check;
-    use crate::evidence::log_calls::Told;
+    use crate::evidence::log_calls::LogResult;
     use crate::invariants::log_example;
     use api::command::Outcome;
     use api::revision::Revision;
@@ -49,11 +49,11 @@ mod tests {
         lost.reference.commands.clear();
         assert!(check(&lost).is_err_and(|found| found.contains("not in the log")));
         let mut other = good.clone();
-        other.history.calls[0].told =
-            Told::Outcome(Outcome::Done { first: Revision(9), last: Revision(9), objects: Vec::new() });
+        other.history.calls[0].result =
+            LogResult::Outcome(Outcome::Done { first: Revision(9), last: Revision(9), objects: Vec::new() });
         assert!(check(&other).is_err_and(|found| found.contains("the log at index")));
         let mut denied = good;
-        denied.history.calls[0].told = Told::NotDone;
+        denied.history.calls[0].result = LogResult::NotDone;
         assert!(check(&denied).is_err_and(|found| found.contains("did not happen")));
     }
 }

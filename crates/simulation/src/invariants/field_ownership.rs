@@ -2,7 +2,7 @@
 //! nobody else, what somebody applied is there, and what another owns is taken by force alone. So an applied value stays until somebody else
 //! owns it, and goes when its applier no longer says it. Owners are read anew here, without production's.
 use crate::evidence::Evidence;
-use crate::evidence::api_calls::{ApiCall, Named, named};
+use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::workloads::{MANAGERS, PLACE};
 use api::object::Object;
 use api::watch_event::{EventType, WatchEvent};
@@ -22,7 +22,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         owned(&event.object)?;
         brought.insert(event.revision.0, event);
     }
-    evidence.spoken.iter().try_for_each(|one| gentle(one, &brought))
+    evidence.api_calls.iter().try_for_each(|one| gentle(one, &brought))
 }
 
 /// The writer that a value names.
@@ -62,7 +62,7 @@ fn owned(object: &Object) -> Result<(), String> {
 /// That an apply without force took nothing that another owned.
 fn gentle(one: &ApiCall, brought: &BTreeMap<u64, &Arc<WatchEvent>>) -> Result<(), String> {
     let applies = one.method == "PATCH" && one.code == 200 && one.path.contains("force=false");
-    let (true, Named::One(key)) = (applies, named(&one.path)) else { return Ok(()) };
+    let (true, PathTarget::One(key)) = (applies, parse_path(&one.path)) else { return Ok(()) };
     let at = one.answer["metadata"]["resourceVersion"].as_str().and_then(|word| word.parse().ok());
     let event = at.and_then(|at: u64| brought.get(&at)).filter(|event| event.object.key == key);
     let Some((event, before)) = event.and_then(|event| Some((event, event.before.as_ref()?))) else { return Ok(()) };
@@ -125,7 +125,7 @@ mod tests {
             let path = format!("/api/v1/namespaces/{PLACE}/configmaps/m{by}");
             let answer = json!({"metadata": {"resourceVersion": "2"}});
             let (name, by) = (None, String::new());
-            whole.spoken = vec![ApiCall { begin: 0, end: 1, method, path, name, by, code: 200, answer }];
+            whole.api_calls = vec![ApiCall { begin: 0, end: 1, method, path, name, by, code: 200, answer }];
             check(&whole)
         };
         assert_eq!(taken("ben", true), Ok(()));

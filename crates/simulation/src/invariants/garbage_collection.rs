@@ -12,7 +12,7 @@ const ENDER: &str = "system:controller:namespace";
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut living: BTreeMap<u128, bool> = BTreeMap::new();
-    for deed in &evidence.deeds {
+    for deed in &evidence.commands {
         for event in &deed.changes {
             let object = &event.object;
             let ending = object.facet.deleting.is_some();
@@ -37,7 +37,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             }
         }
     }
-    evidence.unrest.is_some().then_some(()).map_or_else(|| left(evidence), Ok)
+    evidence.convergence_error.is_some().then_some(()).map_or_else(|| left(evidence), Ok)
 }
 
 /// That a namespace was taken away as it may be.

@@ -26,7 +26,7 @@ struct Known {
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut all: BTreeMap<u128, Known> = BTreeMap::new();
-    for deed in &evidence.deeds {
+    for deed in &evidence.commands {
         let touched: BTreeSet<u128> = deed.changes.iter().filter_map(|event| fold(&mut all, event)).collect();
         // A command is atomic: only what it leaves counts.
         for event in &deed.changes {
@@ -37,7 +37,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             known.counts().map_err(|why| format!("{why} at revision {}", deed.changes[0].revision))?;
         }
     }
-    let rests = evidence.unrest.is_none();
+    let rests = evidence.convergence_error.is_none();
     all.values().filter(|_| rests).try_for_each(Known::forgets_none)
 }
 

@@ -1,7 +1,7 @@
 //! A small run in which everything holds: each invariant's tests break it in their own way.
 use crate::evidence::log::{FinalState, LogEvidence, MemberLog, Record, Recovery};
-use crate::evidence::log_calls::{Asked, Call, Found, History, ObservedState, Told, Watched};
-use crate::workloads::log::{RESOURCE, body, command};
+use crate::evidence::log_calls::{LogCall, LogHistory, LogOperation, LogResult, LogWatch, ObservedState, ReadResult};
+use crate::harness::log_client::{RESOURCE, body, command};
 use crate::world::trace::Node;
 use api::command::{Change, CommandId, Condition, Entry, Write};
 use api::object::key::Key;
@@ -29,45 +29,45 @@ pub(crate) fn evidence() -> LogEvidence {
         index: 4,
         revision: last.revision().0,
         hash: last.hash(),
-        illness: None,
+        unhealthy_reason: None,
     });
-    evidence.calm = Recovery { leader: true, wrote: true, members: members.collect() };
+    evidence.recovery = Recovery { leader: true, wrote: true, members: members.collect() };
     evidence
 }
 
-fn history(evidence: &LogEvidence, records: &[Record], key: &Key) -> History {
-    let mut history = History::default();
+fn history(evidence: &LogEvidence, records: &[Record], key: &Key) -> LogHistory {
+    let mut history = LogHistory::default();
     let mut time = 0;
     for record in records {
         let Some(entry) = &record.entry else { continue };
         let command = entry.commands[0].clone();
-        let told = Told::Outcome(evidence.reference.commands[&command.id][0].1.clone());
+        let result = LogResult::Outcome(evidence.reference.commands[&command.id][0].1.clone());
         time += 10;
-        history.calls.push(Call {
+        history.calls.push(LogCall {
             client: Node(101),
             begin: time,
             end: Some(time + 5),
-            asked: Asked::Write(command),
-            told,
+            operation: LogOperation::Write(command),
+            result,
         });
     }
     let view = evidence.reference.at(4);
     let object = view.get_key(key).cloned();
-    let found = Found { index: 4, revision: view.revision(), hash: view.hash(), object };
-    history.calls.push(Call {
+    let found = ReadResult { index: 4, revision: view.revision(), hash: view.hash(), object };
+    history.calls.push(LogCall {
         client: Node(102),
         begin: 100,
         end: Some(110),
-        asked: Asked::Read(key.clone()),
-        told: Told::Read(found),
+        operation: LogOperation::Read(key.clone()),
+        result: LogResult::Read(found),
     });
     for (member, index) in [(1, 3), (2, 3), (1, 4)] {
         let view = evidence.reference.at(index);
         let (revision, hash) = (view.revision(), view.hash());
-        history.sight(ObservedState { time: 1, member: Node(member), life: 0, index, revision, hash });
+        history.observe(ObservedState { time: 1, member: Node(member), life: 0, index, revision, hash });
     }
     let batch = Batch { events: evidence.reference.events.clone(), through: Revision(3) };
-    history.watches.push(Watched {
+    history.watches.push(LogWatch {
         client: Node(201),
         interest: WatchFilter::default(),
         from: Revision(0),

@@ -2,11 +2,11 @@
 //! The log's index gives that order, so the check is a sort and a sweep: an ended call's place may not lie after that of a call
 //! that began later, and a read must have seen exactly the state at its place.
 use crate::evidence::log::LogEvidence;
-use crate::evidence::log_calls::{Asked, Call, Told};
+use crate::evidence::log_calls::{LogCall, LogOperation, LogResult};
 use crate::world::clock::Nanos;
 
 struct Placed<'a> {
-    call: &'a Call,
+    call: &'a LogCall,
     index: u64,
     /// A write has an index of its own; a read shares that of the last entry it saw.
     write: bool,
@@ -15,13 +15,13 @@ struct Placed<'a> {
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     let mut placed = Vec::new();
     for call in &evidence.history.calls {
-        match (&call.asked, &call.told) {
-            (Asked::Write(command), _) => {
+        match (&call.operation, &call.result) {
+            (LogOperation::Write(command), _) => {
                 // A command of unknown outcome that stands in the log did begin before it took effect.
                 let place = evidence.reference.commands.get(&command.id).and_then(|places| places.first());
                 placed.extend(place.map(|(index, _)| Placed { call, index: *index, write: true }));
             }
-            (Asked::Read(_), Told::Read(found)) => {
+            (LogOperation::Read(_), LogResult::Read(found)) => {
                 placed.push(Placed { call, index: found.index, write: false });
                 contents(evidence, call)?;
             }
@@ -31,8 +31,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     order(placed)
 }
 
-fn contents(evidence: &LogEvidence, call: &Call) -> Result<(), String> {
-    let (Asked::Read(key), Told::Read(found)) = (&call.asked, &call.told) else { return Ok(()) };
+fn contents(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
+    let (LogOperation::Read(key), LogResult::Read(found)) = (&call.operation, &call.result) else { return Ok(()) };
     let view = evidence.reference.at(found.index);
     if (view.revision(), view.hash(), view.get_key(key)) == (found.revision, found.hash, found.object.as_ref()) {
         return Ok(());
@@ -76,7 +76,7 @@ fn order(placed: Vec<Placed<'_>>) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::check;
-    use crate::evidence::log_calls::Told;
+    use crate::evidence::log_calls::LogResult;
     use crate::invariants::log_example;
 
     #[test]
@@ -86,14 +86,14 @@ mod tests {
         let mut stale = good.clone();
         // The example's last call reads at the end; now it reads what was true before the last write.
         let call = stale.history.calls.last_mut().expect("a read");
-        let Told::Read(found) = &mut call.told else { panic!("the last call is a read") };
+        let LogResult::Read(found) = &mut call.result else { panic!("the last call is a read") };
         let past = stale.reference.at(found.index - 1);
         (found.index, found.revision, found.hash) = (past.index(), past.revision(), past.hash());
         found.object = past.get("configmaps", "b", "k1").cloned();
         assert!(check(&stale).is_err_and(|found| found.contains("had ended")));
         let mut wrong = good.clone();
         let call = wrong.history.calls.last_mut().expect("a read");
-        let Told::Read(found) = &mut call.told else { panic!("the last call is a read") };
+        let LogResult::Read(found) = &mut call.result else { panic!("the last call is a read") };
         found.object = None;
         assert!(check(&wrong).is_err_and(|found| found.contains("the log says")));
         let mut early = good;

@@ -2,13 +2,13 @@
 //! guarantees: ordered, unique, reliable, resumable; Kubernetes' KEP-365 and KEP-956 rest on them). Calm lasts long enough
 //! for every watcher to be given the last one.
 use crate::evidence::log::LogEvidence;
-use crate::evidence::log_calls::Watched;
+use crate::evidence::log_calls::LogWatch;
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     evidence.history.watches.iter().try_for_each(|watched| one(evidence, watched))
 }
 
-fn one(evidence: &LogEvidence, watched: &Watched) -> Result<(), String> {
+fn one(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), String> {
     let who = format!("watcher {} ({:?} after {})", watched.client.0, watched.interest, watched.from);
     let through = watched.batches.iter().map(|batch| batch.through).max().unwrap_or(watched.from);
     let mut wanted = evidence

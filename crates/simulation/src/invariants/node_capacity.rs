@@ -18,7 +18,7 @@ struct Used {
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut used = Used::default();
-    for deed in &evidence.deeds {
+    for deed in &evidence.commands {
         for event in deed.changes.iter().filter(|event| &*event.object.key.resource == "pods") {
             let node = |pod: &Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
             let before = event.before.as_deref().map(node).unwrap_or_default();

@@ -10,7 +10,7 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
         }
     }
     let mut reached = BTreeMap::new();
-    for sight in &evidence.history.sightings {
+    for sight in &evidence.history.observed_states {
         let here = (sight.index, sight.revision);
         let before = reached.insert((sight.member, sight.life), here).unwrap_or_default();
         if here.0 < before.0 || here.1 < before.1 {
@@ -51,9 +51,9 @@ mod tests {
         gap.reference.events.remove(1);
         assert!(check(&gap).is_err_and(|found| found.contains("event number 2")));
         let mut back = good.clone();
-        let mut old = back.history.sightings[0].clone();
+        let mut old = back.history.observed_states[0].clone();
         (old.index, old.revision) = (1, Revision(0));
-        back.history.sightings.push(old);
+        back.history.observed_states.push(old);
         assert!(check(&back).is_err_and(|found| found.contains("back to")));
         let mut watcher = good;
         let first = watcher.history.watches[0].batches[0].clone();

@@ -25,7 +25,7 @@ struct Now {
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut now = Now::default();
-    for deed in &evidence.deeds {
+    for deed in &evidence.commands {
         for event in &deed.changes {
             now.fold(event);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     let mut seen = BTreeMap::new();
-    for sight in &evidence.history.sightings {
+    for sight in &evidence.history.observed_states {
         let state = (sight.revision, sight.hash);
         let who = format!("member {} in life {} at {} ns", sight.member.0, sight.life, sight.time);
         let before = seen.entry(sight.index).or_insert_with(|| (state, who.clone()));
@@ -44,14 +44,14 @@ mod tests {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut differs = good.clone();
-        differs.history.sightings[1].hash = StateHash(7);
+        differs.history.observed_states[1].hash = StateHash(7);
         assert!(check(&differs).is_err_and(|found| found.contains("index")));
         let mut ahead = good.clone();
-        ahead.history.sightings[0].index = 99;
+        ahead.history.observed_states[0].index = 99;
         assert!(check(&ahead).is_err_and(|found| found.contains("log ends at")));
         let mut wrong = good;
-        wrong.history.sightings.truncate(1);
-        wrong.history.sightings[0].hash = StateHash(7);
+        wrong.history.observed_states.truncate(1);
+        wrong.history.observed_states[0].hash = StateHash(7);
         assert!(check(&wrong).is_err_and(|found| found.contains("folds to")));
     }
 }

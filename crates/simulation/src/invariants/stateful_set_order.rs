@@ -10,7 +10,7 @@ const ACTOR: &str = "system:controller:stateful_set";
 const SETS: &str = "statefulsets.apps";
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    for deed in evidence.deeds.iter().filter(|deed| &*deed.actor == ACTOR) {
+    for deed in evidence.commands.iter().filter(|deed| &*deed.actor == ACTOR) {
         for event in deed.changes.iter().filter(|event| &*event.object.key.resource == "pods") {
             one(&deed.read, event)?;
         }

@@ -1,44 +1,52 @@
-//! The story of a run that broke a promise: what was promised, what was seen, the last entries of each member's log and the last lines
-//! that each process logged, and the command that repeats it. It judges nothing.
+//! The text report of a failed run: the violations, the last entries of each member, the last log lines of each
+//! process, and the command that reproduces the run.
 use crate::evidence::log::{Record, Violation};
-use crate::invariants::promised;
+use crate::invariants::describe;
 use crate::run::Run;
 use crate::scenario::Scenario;
 use crate::world::trace::Node;
 use std::fmt::Write as _;
 
-/// Lines of each process, and entries of each member's log.
+/// The number of log lines shown for each process, and of entries for each member.
 const LINES: usize = 25;
 const ENTRIES: usize = 8;
+/// The number of trace events shown for each process.
+const TRACE_EVENTS: usize = 5;
 
-/// Tells it; `told` is the same run, with what was logged.
-pub(crate) fn tell(scenario: &Scenario, violations: &[Violation], told: &Run, command: &str) -> String {
-    let mut text = format!("seed {} broke {} promises\n", scenario.seed, violations.len());
+/// Formats the report. `rerun` is a second run of the scenario, with log lines captured.
+pub(crate) fn format_failure(scenario: &Scenario, violations: &[Violation], rerun: &Run, command: &str) -> String {
+    let mut text = format!("seed {} violated {} invariants\n", scenario.seed, violations.len());
     for Violation { invariant, found } in violations {
-        let _ = writeln!(text, "  promised: {invariant}: {}\n  seen: {found}", promised(invariant));
+        let _ = writeln!(text, "  invariant: {invariant}: {}\n  found: {found}", describe(invariant));
     }
-    for log in told.evidence.members.logs.iter().filter(|log| log.member != Node::default()) {
+    for log in rerun.evidence.members.logs.iter().filter(|log| log.member != Node::default()) {
         let _ = writeln!(text, "  member {}, last entries:", log.member.0);
         for record in &log.records[log.records.len().saturating_sub(ENTRIES)..] {
-            let _ = writeln!(text, "    {}", entry(record));
+            let _ = writeln!(text, "    {}", format_entry(record));
         }
     }
-    for (node, lines) in &told.lines {
+    for (node, lines) in &rerun.lines {
         let _ = writeln!(text, "  process {}, last lines:", node.0);
         for line in &lines[lines.len().saturating_sub(LINES)..] {
             let _ = writeln!(text, "    {line}");
+        }
+        let events: Vec<_> = rerun.trace.last_of(*node).collect();
+        for event in &events[events.len().saturating_sub(TRACE_EVENTS)..] {
+            let _ = writeln!(text, "    {event}");
         }
     }
     let _ = writeln!(text, "  scenario:");
     for line in scenario.to_string().lines() {
         let _ = writeln!(text, "    {line}");
     }
-    let _ = write!(text, "  again: {command} --runs 1 --seed {}", scenario.seed);
+    let _ = write!(text, "  to reproduce: {command} --runs 1 --seed {}", scenario.seed);
     text
 }
 
-fn entry(record: &Record) -> String {
-    let Some(entry) = &record.entry else { return format!("{} (term {}): Raft's own", record.index, record.term) };
+fn format_entry(record: &Record) -> String {
+    let Some(entry) = &record.entry else {
+        return format!("{} (term {}): blank or membership entry", record.index, record.term);
+    };
     let mut text = format!("{} (term {}):", record.index, record.term);
     for command in &entry.commands {
         let _ = write!(text, " {} ({}):", command.actor, command.agent);

@@ -1,6 +1,5 @@
-//! A run as one page that works without a network: members, nodes, containers, faults and revisions along virtual time. It draws what was
-//! recorded, and judges nothing.
-use crate::evidence::{Mark, Marked};
+//! Renders a run as a self-contained HTML page: members, nodes, containers, faults and revisions over virtual time.
+use crate::evidence::{FAULT_PHASE, ProcessEvent, Transition};
 use crate::harness::addresses::name;
 use crate::run::Run;
 use crate::scenario::Scenario;
@@ -9,16 +8,15 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const PAGE: &str = include_str!("timeline.html");
-/// Where the page takes what it draws from.
-const HOLE: &str = "\"RUN\"";
-/// Containers drawn at most; of a longer run the first.
+/// The text in the template that the run's data replaces.
+const PLACEHOLDER: &str = "\"RUN\"";
+/// Later containers are not drawn.
 const CONTAINERS_MAX: usize = 5_000;
 
-/// The page.
 #[must_use]
 pub(crate) fn page(scenario: &Scenario, run: &Run) -> String {
     // Text in a script element ends at the first end tag, quoted or not.
-    PAGE.replacen(HOLE, &drawn(scenario, run).to_string().replace("</", "<\\/"), 1)
+    PAGE.replacen(PLACEHOLDER, &to_json(scenario, run).to_string().replace("</", "<\\/"), 1)
 }
 
 fn seconds(time: Nanos) -> f64 {
@@ -26,17 +24,19 @@ fn seconds(time: Nanos) -> f64 {
     (time / 1_000_000) as f64 / 1_000.0
 }
 
-fn drawn(scenario: &Scenario, run: &Run) -> Value {
-    let marks = &run.evidence.marks;
-    let storm = |what: Marked| marks.iter().find(|mark| mark.who == "storm" && mark.what == what).map(|mark| mark.time);
-    let (begin, end) = (storm(Marked::Up).unwrap_or(0), storm(Marked::Down).unwrap_or(run.time));
+fn to_json(scenario: &Scenario, run: &Run) -> Value {
+    let process_events = &run.evidence.process_events;
+    let phase_change = |what: Transition| {
+        process_events.iter().find(|mark| mark.process == FAULT_PHASE && mark.what == what).map(|mark| mark.time)
+    };
+    let (begin, end) = (phase_change(Transition::Up).unwrap_or(0), phase_change(Transition::Down).unwrap_or(run.time));
     let faults: Vec<Value> = scenario
         .plan
         .iter()
         .map(|step| {
             let from = seconds(begin) + step.at as f64 / 1_000.0;
-            let who: Vec<String> = step.who.iter().map(ToString::to_string).collect();
-            json!({"what": step.to_string(), "who": who, "from": from, "to": from + step.lasts as f64 / 1_000.0})
+            let process: Vec<String> = step.targets.iter().map(ToString::to_string).collect();
+            json!({"what": step.to_string(), "who": process, "from": from, "to": from + step.lasts as f64 / 1_000.0})
         })
         .collect();
     let names = |letter: &str, count: u16| (1..=count).map(|number| format!("{letter}{number}")).collect::<Vec<_>>();
@@ -45,13 +45,13 @@ fn drawn(scenario: &Scenario, run: &Run) -> Value {
         run.violations.iter().map(|one| json!({"invariant": one.invariant, "found": one.found})).collect();
     json!({
         "seed": scenario.seed, "scenario": scenario.to_string(), "steps": run.steps, "time": seconds(run.time),
-        "storm": [seconds(begin), seconds(end)], "violations": violations, "faults": faults,
-        "members": members, "nodes": nodes, "spans": spans(marks, run.time), "containers": containers(run),
+        "faultPhase": [seconds(begin), seconds(end)], "violations": violations, "faults": faults,
+        "members": members, "nodes": nodes, "spans": spans(process_events, run.time), "containers": containers(run),
         "revisions": revisions(run),
     })
 }
 
-/// Bars as they are drawn, those that have no end yet by whose they are and whether they tell of leading.
+/// The bars of the timeline. Open bars are keyed by process and by whether they show leadership.
 #[derive(Default)]
 struct Bars<'a> {
     open: BTreeMap<(&'a str, bool), (Nanos, String)>,
@@ -59,39 +59,40 @@ struct Bars<'a> {
 }
 
 impl<'a> Bars<'a> {
-    fn close(&mut self, who: &'a str, leads: bool, to: Nanos) {
-        if let Some((from, what)) = self.open.remove(&(who, leads)) {
+    fn close(&mut self, process: &'a str, leads: bool, to: Nanos) {
+        if let Some((from, what)) = self.open.remove(&(process, leads)) {
             let kind = if leads { "leads" } else { "up" };
-            self.done.push(json!({"who": who, "kind": kind, "what": what, "from": seconds(from), "to": seconds(to)}));
+            self.done
+                .push(json!({"who": process, "kind": kind, "what": what, "from": seconds(from), "to": seconds(to)}));
         }
     }
 
-    fn begin(&mut self, who: &'a str, leads: bool, from: Nanos, what: String) {
-        self.close(who, leads, from);
-        self.open.insert((who, leads), (from, what));
+    fn begin(&mut self, process: &'a str, leads: bool, from: Nanos, what: String) {
+        self.close(process, leads, from);
+        self.open.insert((process, leads), (from, what));
     }
 }
 
-/// Marks as bars: when each process was up, and when it led.
-fn spans(marks: &[Mark], over: Nanos) -> Vec<Value> {
+/// Converts process events into bars for uptime and leadership.
+fn spans(process_events: &[ProcessEvent], over: Nanos) -> Vec<Value> {
     let mut bars = Bars::default();
-    for Mark { time, who, what } in marks.iter().filter(|mark| mark.who != "storm") {
+    for ProcessEvent { time, process, what } in process_events.iter().filter(|mark| mark.process != FAULT_PHASE) {
         match what {
-            Marked::Up => bars.begin(who, false, *time, "runs".into()),
-            Marked::Leads(term) => bars.begin(who, true, *time, format!("leads in term {term}")),
-            Marked::Follows => bars.close(who, true, *time),
-            Marked::Down => {
-                bars.close(who, true, *time);
-                bars.close(who, false, *time);
+            Transition::Up => bars.begin(process, false, *time, "runs".into()),
+            Transition::Leads(term) => bars.begin(process, true, *time, format!("leads in term {term}")),
+            Transition::Follows => bars.close(process, true, *time),
+            Transition::Down => {
+                bars.close(process, true, *time);
+                bars.close(process, false, *time);
             }
         }
     }
     let left: Vec<_> = bars.open.keys().copied().collect();
-    left.into_iter().for_each(|(who, leads)| bars.close(who, leads, over));
+    left.into_iter().for_each(|(process, leads)| bars.close(process, leads, over));
     bars.done
 }
 
-/// Each container as it ran in fact, with the name of its pod.
+/// Returns a bar for each container run, with the name of its pod.
 fn containers(run: &Run) -> Vec<Value> {
     let events = &run.evidence.members.reference.events;
     let pods: BTreeMap<String, String> = events
@@ -107,11 +108,11 @@ fn containers(run: &Run) -> Vec<Value> {
     run.evidence.lives.iter().take(CONTAINERS_MAX).map(bar).collect()
 }
 
-/// How far the newest revision had come, thinned to one point a step of the page.
+/// The highest revision over time, with at most one point per 100 ms.
 fn revisions(run: &Run) -> Vec<Value> {
     let mut points: Vec<(u64, u64)> = Vec::new();
-    for sighting in &run.evidence.members.history.sightings {
-        let (step, revision) = (sighting.time / 100_000_000, sighting.revision.0);
+    for observed in &run.evidence.members.history.observed_states {
+        let (step, revision) = (observed.time / 100_000_000, observed.revision.0);
         match points.last_mut() {
             Some((last, most)) if *last == step => *most = revision.max(*most),
             Some((_, most)) if *most >= revision => {}
@@ -125,28 +126,28 @@ fn revisions(run: &Run) -> Vec<Value> {
 mod tests {
     use super::*;
 
-    fn mark(time: u64, who: &str, what: Marked) -> Mark {
-        Mark { time: time * 1_000_000_000, who: who.into(), what }
+    fn record_event(time: u64, process: &str, what: Transition) -> ProcessEvent {
+        ProcessEvent { time: time * 1_000_000_000, process: process.into(), what }
     }
 
     #[test]
     fn marks_become_bars() {
-        let marks = [
-            mark(1, "m1", Marked::Up),
-            mark(2, "m1", Marked::Leads(3)),
-            mark(4, "m1", Marked::Down),
-            mark(5, "m1", Marked::Up),
+        let process_events = [
+            record_event(1, "m1", Transition::Up),
+            record_event(2, "m1", Transition::Leads(3)),
+            record_event(4, "m1", Transition::Down),
+            record_event(5, "m1", Transition::Up),
         ];
-        let bars = spans(&marks, 9_000_000_000);
-        let told: Vec<String> =
+        let bars = spans(&process_events, 9_000_000_000);
+        let actual: Vec<String> =
             bars.iter().map(|bar| format!("{} {} {}-{}", bar["who"], bar["what"], bar["from"], bar["to"])).collect();
         let wanted = [r#""m1" "leads in term 3" 2.0-4.0"#, r#""m1" "runs" 1.0-4.0"#, r#""m1" "runs" 5.0-9.0"#];
-        assert_eq!(told, wanted);
+        assert_eq!(actual, wanted);
     }
 
     #[test]
-    fn the_page_has_a_hole_and_ends_its_script_itself() {
-        assert_eq!(PAGE.matches(HOLE).count(), 1);
+    fn the_page_has_one_placeholder_and_needs_no_network() {
+        assert_eq!(PAGE.matches(PLACEHOLDER).count(), 1);
         assert!(!PAGE.contains("http://") && !PAGE.contains("https://"), "it works without a network");
     }
 }

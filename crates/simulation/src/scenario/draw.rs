@@ -1,59 +1,76 @@
-//! What a seed decides, where the sheet of a scenario file leaves it open. A new thing to be drawn has a stream of its own, or comes last:
-//! what old seeds draw does not change then.
+//! Draws from the seed all settings that the scenario file leaves open. A new setting must use its own random stream or
+//! be drawn last, so that existing seeds keep their scenarios.
 use super::file::ScenarioFile;
 use super::size::{NODE_CORES, Size};
-use super::{ClientGroup, Scenario, SessionKind};
+use super::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind};
 use crate::adapters::machine::FailureRates;
 use crate::faults;
 use crate::workloads;
 use crate::world::Order;
 use crate::world::random::Stream;
 
-/// Of a thousand seeds: in how many QUIC carries the sessions. It costs a few times as much as its twin.
+/// Seeds per thousand that use real QUIC. It costs a few times as much as simulated sessions.
 const QUIC: u64 = 100;
 
 impl Scenario {
-    /// What this seed decides where nothing but the size is fixed.
+    /// Draws all settings except the size.
     #[must_use]
     pub fn draw(seed: u64, size: Size) -> Self {
         Self::drawn(seed, &ScenarioFile::of(size))
     }
 
-    /// What this seed decides of what the sheet leaves open.
+    /// Draws the settings that the file leaves open.
     #[must_use]
-    pub fn drawn(seed: u64, sheet: &ScenarioFile) -> Self {
-        let size = sheet.size;
+    pub fn drawn(seed: u64, settings: &ScenarioFile) -> Self {
+        let size = settings.size;
+        // The name of a stream determines its numbers, so these names cannot change.
         let mut random = Stream::new(seed, "whole");
         let drawn = Self {
             seed,
             size,
-            clocks: clocks(&mut random, size),
-            temper: temper(&mut random),
+            clocks: draw_clocks(&mut random, size),
+            failure_rates: draw_failure_rates(&mut random),
             order: *random.pick(&[Order::Fifo, Order::Random]),
-            carrier: if Stream::new(seed, "whole sessions").chance(QUIC) {
+            sessions: if Stream::new(seed, "whole sessions").chance(QUIC) {
                 SessionKind::Quic
             } else {
-                SessionKind::Twin
+                SessionKind::Simulated
             },
             network_micros: *random.pick(&[200, 1_000, 5_000]),
             disk_micros: *random.pick(&[100, 1_000]),
             pause: *random.pick(&[100, 500, 2_000]),
-            // All that clients can leave behind must fit, or there is no rest to come to.
+            // All pods that clients can create must fit on the nodes, or the cluster cannot converge.
             pod_millis: (u64::from(size.nodes) * *random.pick(&[4, 40, 60])).min(NODE_CORES * 1_000 / 2),
             segment_bytes: *random.pick(&[16 << 10, 256 << 10]),
             keep_bytes: *random.pick(&[None, None, Some(64 << 10)]),
             ring_events: *random.pick(&[store::limits::RING_EVENTS_MAX, 64]),
             checkpoint_entries: *Stream::new(seed, "whole checkpoints").pick(&[100, 1_000, 20_000]),
-            crews: crews(&mut Stream::new(seed, "whole crews")),
+            client_groups: draw_client_groups(&mut Stream::new(seed, "whole crews")),
             from: None,
             expected: Vec::new(),
-            plan: faults::draw(&mut Stream::new(seed, "whole plan"), size, &sheet.faults),
+            plan: faults::draw(&mut Stream::new(seed, "whole plan"), size, &settings.faults),
         };
-        sheet.over(drawn)
+        settings.apply_to(if size.members_only() { for_members_only(drawn) } else { drawn })
     }
 }
 
-fn clocks(random: &mut Stream, size: Size) -> Vec<(i32, i64)> {
+/// Selects the workload `log`, with wider ranges of latency and clock error and with smaller segments.
+fn for_members_only(scenario: Scenario) -> Scenario {
+    let mut random = Stream::new(scenario.seed, "members only");
+    Scenario {
+        client_groups: vec![ClientGroup { workload: LOG_WORKLOAD.into(), count: *random.pick(&[2, 3, 4, 5]) }],
+        pause: *random.pick(&[100, 300, 1_000]),
+        network_micros: *random.pick(&[100, 500, 2_000, 10_000]),
+        disk_micros: *random.pick(&[50, 500, 5_000]),
+        segment_bytes: *random.pick(&[4 << 10, 32 << 10, 1 << 20]),
+        clocks: scenario.clocks.iter().map(|(drift, offset)| (2 * drift, 2 * offset)).collect(),
+        // Log watchers must receive every event, so some member must retain all of them.
+        keep_bytes: None,
+        ..scenario
+    }
+}
+
+fn draw_clocks(random: &mut Stream, size: Size) -> Vec<(i32, i64)> {
     let drifts = random.chance(500);
     let mut one = |_| {
         let drift = i32::try_from(random.below(1_000)).unwrap_or(0) - 500;
@@ -63,7 +80,7 @@ fn clocks(random: &mut Stream, size: Size) -> Vec<(i32, i64)> {
     (0..size.members + size.nodes).map(&mut one).collect()
 }
 
-fn temper(random: &mut Stream) -> FailureRates {
+fn draw_failure_rates(random: &mut Stream) -> FailureRates {
     let troubled = random.chance(600);
     FailureRates {
         pull_millis: *random.pick(&[50, 500, 4_000]),
@@ -73,14 +90,14 @@ fn temper(random: &mut Stream) -> FailureRates {
     }
 }
 
-/// Somebody always rolls out; of the other kinds of work each seed has some.
-fn crews(random: &mut Stream) -> Vec<ClientGroup> {
+/// Every seed has the workload `rollouts` and a random subset of the other API workloads.
+fn draw_client_groups(random: &mut Stream) -> Vec<ClientGroup> {
     let one = |random: &mut Stream, work: &workloads::Work| {
         let count = u16::try_from(random.between(1, u64::from(work.most))).unwrap_or(1);
         (work.name == workloads::ALWAYS || random.chance(250))
-            .then(|| ClientGroup { work: work.name.to_owned(), count })
+            .then(|| ClientGroup { workload: work.name.to_owned(), count })
     };
-    workloads::ALL.iter().filter_map(|work| one(random, work)).collect()
+    workloads::ALL.iter().filter(|work| work.name != LOG_WORKLOAD).filter_map(|work| one(random, work)).collect()
 }
 
 #[cfg(test)]
@@ -89,11 +106,11 @@ mod tests {
 
     #[test]
     fn a_scenario_is_read_as_it_is_printed() {
-        for seed in 0..50 {
-            let scenario = Scenario::draw(seed, Size::default());
-            let sheet = ScenarioFile::read(&scenario.to_string()).expect("a printed scenario can be read");
-            assert_eq!(Scenario::drawn(seed, &sheet), scenario, "{scenario}");
-            assert_eq!(Scenario::drawn(seed + 1, &sheet), Scenario { seed: seed + 1, ..scenario });
+        for (seed, nodes) in (0..50).flat_map(|seed| [(seed, 3), (seed, 0)]) {
+            let scenario = Scenario::draw(seed, Size { nodes, ..Size::default() });
+            let settings = ScenarioFile::read(&scenario.to_string()).expect("a printed scenario can be read");
+            assert_eq!(Scenario::drawn(seed, &settings), scenario, "{scenario}");
+            assert_eq!(Scenario::drawn(seed + 1, &settings), Scenario { seed: seed + 1, ..scenario });
         }
     }
 }

@@ -1,24 +1,24 @@
-//! What a scenario file expects of a run beside what every run promises: how often a thing happens, at least or at most. A scenario that is
-//! about drains should see evictions, or it tests nothing. It counts nothing itself.
+//! The `expect` lines of a scenario file: bounds on the coverage counters. For example, a scenario about drains tests
+//! nothing unless evictions occur.
 use crate::evidence::log::Violation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The name of the promise that it makes.
+/// The invariant name under which unmet expectations are reported.
 pub(crate) const EXPECTED: &str = "expected";
 
 /// A line of a scenario: `expect at least 20 pods made`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expectation {
-    /// At least so many; else at most.
+    /// Whether `count` is a lower bound. Otherwise it is an upper bound.
     pub least: bool,
     pub count: u64,
     pub what: String,
 }
 
-/// Everything that is counted in a run, and can be expected.
-pub const COUNTED: [&str; 25] = [
+/// The counters that an `expect` line can name.
+pub const COUNTED: [&str; 27] = [
     "revisions",
     "answered",
     "unanswered",
@@ -44,13 +44,15 @@ pub const COUNTED: [&str; 25] = [
     "dry runs",
     "tokens used",
     "requests forbidden",
+    "log calls",
+    "log watches resumed",
 ];
 
 impl Expectation {
-    /// Reads what stands behind `expect`.
+    /// Parses the words after `expect`.
     ///
     /// # Errors
-    /// What would be right.
+    /// If the syntax is wrong or the counter is unknown.
     pub(crate) fn read(words: &[&str]) -> Result<Self, String> {
         let form = || format!("say `expect at least|at most NUMBER WHAT`, of {}", COUNTED.join(", "));
         let ["at", bound @ ("least" | "most"), count, what @ ..] = words else { return Err(form()) };
@@ -73,12 +75,12 @@ impl fmt::Display for Expectation {
     }
 }
 
-/// What was expected and did not come.
+/// Returns one violation that lists all unmet expectations.
 pub(crate) fn check(expected: &[Expectation], counted: &BTreeMap<&'static str, u64>) -> Option<Violation> {
     let number = |what: &str| counted.get(what).copied().unwrap_or(0);
     let missed = expected.iter().filter(|one| !one.met(number(&one.what)));
-    let told: Vec<String> = missed.map(|one| format!("`{one}`: {} were counted", number(&one.what))).collect();
-    (!told.is_empty()).then(|| Violation::new(EXPECTED, told.join("; ")))
+    let messages: Vec<String> = missed.map(|one| format!("`{one}`: {} were counted", number(&one.what))).collect();
+    (!messages.is_empty()).then(|| Violation::new(EXPECTED, messages.join("; ")))
 }
 
 #[cfg(test)]
@@ -86,10 +88,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_come_is_told() {
+    fn unmet_expectations_are_reported() {
         let read = |line: &str| Expectation::read(&line.split(' ').collect::<Vec<_>>());
-        let least = read("at least 3 pods made").expect("it can be read");
-        let most = read("at most 2 terms led").expect("it can be read");
+        let least = read("at least 3 pods made").expect("the input is valid");
+        let most = read("at most 2 terms led").expect("the input is valid");
         assert_eq!(
             (least.to_string(), most.to_string().as_str()),
             ("expect at least 3 pods made".into(), "expect at most 2 terms led")

@@ -1,50 +1,49 @@
-//! A scenario file: a line a thing that is fixed, `#` before a remark; what is not named is drawn by the seed. Bad lines are refused with
-//! their number. It fixes; it draws nothing.
+//! Parses scenario files. Each line fixes one setting, and `#` starts a comment. The seed chooses the other settings.
 use super::expectations::Expectation;
 use super::size::{MEMBERS_MAX, NODES_MAX, Size};
 use super::units::millis;
-use super::{ClientGroup, Scenario, SessionKind};
+use super::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind};
 use crate::adapters::machine::FailureRates;
-use crate::faults::{self, Fault, Plan, Step};
+use crate::faults::{self, Fault, Plan, PlannedFault};
 use crate::harness::backup::Backup;
 use crate::workloads;
 use crate::world::Order;
 
-/// Beyond, a run would take hours.
+/// A larger run would take hours.
 const CLIENTS_MAX: u16 = 90;
 const STEPS_MAX: usize = 10_000;
-/// How long after the storm a fault may end, milliseconds: what is down for longer is not waited for.
+/// How many milliseconds after the fault phase a fault may end.
 const LATE_MAX: u64 = 600_000;
-/// Microseconds. A network or a disk that is slower than this carries no cluster: elections are over before a vote has come.
+/// With a slower network or disk, elections time out before the votes arrive.
 const NETWORK_MICROS_MAX: u64 = 50_000;
 const DISK_MICROS_MAX: u64 = 50_000;
 
-/// What a scenario fixes.
+/// The settings that a scenario file fixes.
 #[derive(Clone)]
 pub struct ScenarioFile {
     pub size: Size,
-    /// Kinds of fault from which a seed draws.
+    /// The fault kinds that a seed may draw.
     pub faults: Vec<&'static Fault>,
     order: Option<Order>,
-    carrier: Option<SessionKind>,
+    sessions: Option<SessionKind>,
     network_micros: Option<u64>,
     disk_micros: Option<u64>,
-    temper: Option<FailureRates>,
+    failure_rates: Option<FailureRates>,
     pause: Option<u64>,
     pod_millis: Option<u64>,
     segment_bytes: Option<u64>,
     keep_bytes: Option<Option<u64>>,
     ring_events: Option<usize>,
     checkpoint_entries: Option<u64>,
-    /// All clocks are right but those that are named.
+    /// All clocks are exact, except those in `clocks`.
     clocks_right: bool,
-    /// Which clock, its drift (millionths), how far it is off (ms).
+    /// Clock index, drift in parts per million, and offset in milliseconds.
     clocks: Vec<(usize, i32, i64)>,
-    crews: Vec<ClientGroup>,
-    /// Instead of drawn ones.
+    client_groups: Vec<ClientGroup>,
+    /// A fixed plan, in place of a drawn one.
     plan: Option<Plan>,
-    /// Somebody has said from which kinds to draw.
-    drawn_from: bool,
+    /// Whether the file or a flag has set `faults`.
+    faults_restricted: bool,
     expected: Vec<Expectation>,
     from: Option<Backup>,
 }
@@ -55,10 +54,10 @@ impl Default for ScenarioFile {
             size: Size::default(),
             faults: faults::ALL.to_vec(),
             order: None,
-            carrier: None,
+            sessions: None,
             network_micros: None,
             disk_micros: None,
-            temper: None,
+            failure_rates: None,
             pause: None,
             pod_millis: None,
             segment_bytes: None,
@@ -67,9 +66,9 @@ impl Default for ScenarioFile {
             checkpoint_entries: None,
             clocks_right: false,
             clocks: Vec::new(),
-            crews: Vec::new(),
+            client_groups: Vec::new(),
             plan: None,
-            drawn_from: false,
+            faults_restricted: false,
             expected: Vec::new(),
             from: None,
         }
@@ -77,27 +76,27 @@ impl Default for ScenarioFile {
 }
 
 impl ScenarioFile {
-    /// Nothing but the size is fixed.
+    /// Fixes only the size.
     #[must_use]
     pub fn of(size: Size) -> Self {
         Self { size, ..Self::default() }
     }
 
-    /// Reads a scenario file.
+    /// Parses a scenario file.
     ///
     /// # Errors
-    /// The number of the first line that cannot be read, and what would be right.
+    /// Names the first invalid line, or the settings that conflict.
     pub fn read(text: &str) -> Result<Self, String> {
-        let mut sheet = Self::default();
+        let mut settings = Self::default();
         let lines =
             text.lines().enumerate().map(|(at, line)| (at + 1, line.split('#').next().unwrap_or_default().trim()));
         for (number, line) in lines.filter(|(_, line)| !line.is_empty()) {
-            sheet.line(line).map_err(|why| format!("line {number}: {why}"))?;
+            settings.line(line).map_err(|error| format!("line {number}: {error}"))?;
         }
-        sheet.sound()
+        settings.validate()
     }
 
-    /// Begins with this past, and with its nodes.
+    /// Starts runs from this backup, with its nodes.
     #[must_use]
     pub fn from(mut self, backup: Backup) -> Self {
         self.size.nodes = backup.count();
@@ -105,22 +104,22 @@ impl ScenarioFile {
         self
     }
 
-    /// It is changed: what the file expects of it, it may not do any more.
+    /// Removes the expectations, which may not hold after other settings were overridden.
     pub fn expect_nothing(&mut self) {
         self.expected.clear();
     }
 
-    /// Draws from these kinds of fault only: names with commas, `all` or `none`.
+    /// Limits the fault kinds to `names`: a comma-separated list, `all` or `none`.
     ///
     /// # Errors
-    /// A name that is no kind.
+    /// If a name is unknown or the list is empty.
     pub fn draw_from(&mut self, names: &str) -> Result<(), String> {
         let one = |name: &str| {
             let all = || faults::ALL.map(|fault| fault.name).join(", ");
             faults::find(name)
-                .ok_or_else(|| format!("there is no fault `{name}`: say one word, all or none, or some of {}", all()))
+                .ok_or_else(|| format!("there is no fault `{name}`: use all or none alone, or some of {}", all()))
         };
-        self.drawn_from = true;
+        self.faults_restricted = true;
         self.faults = match names {
             "all" => faults::ALL.to_vec(),
             "none" => Vec::new(),
@@ -140,8 +139,8 @@ impl ScenarioFile {
             ["for", time] => self.size.span = millis(time)?,
             ["order", "fifo"] => self.order = Some(Order::Fifo),
             ["order", "random"] => self.order = Some(Order::Random),
-            ["sessions", "twin"] => self.carrier = Some(SessionKind::Twin),
-            ["sessions", "quic"] => self.carrier = Some(SessionKind::Quic),
+            ["sessions", "twin"] => self.sessions = Some(SessionKind::Simulated),
+            ["sessions", "quic"] => self.sessions = Some(SessionKind::Quic),
             ["network", time] => self.network_micros = Some(micros(time, NETWORK_MICROS_MAX)?),
             ["disk", time] => self.disk_micros = Some(micros(time, DISK_MICROS_MAX)?),
             ["pause", time] => self.pause = Some(millis(time)?),
@@ -154,16 +153,17 @@ impl ScenarioFile {
             ["machine", "pull", pull, "work", work, "failing", failing, "crashing", crashing] => {
                 let (pull_millis, work_millis) = (millis(pull)?, millis(work)?);
                 let (failing, crashing) = (number(failing, 0, 900)?, number(crashing, 0, 900)?);
-                self.temper = Some(FailureRates { pull_millis, work_millis, failing, crashing });
+                self.failure_rates = Some(FailureRates { pull_millis, work_millis, failing, crashing });
             }
             ["clocks", "right"] => self.clocks_right = true,
-            ["clock", who, "drift", drift, "off", off] => {
-                let at = self.clock(who)?;
+            ["clock", process, "drift", drift, "off", off] => {
+                let at = self.clock(process)?;
                 self.clocks.push((at, number(drift, -2_000, 2_000)?, number(off, -1_000_000_000, 1_000_000_000)?));
             }
             ["clients", count, work] => {
                 workloads::find(work)?;
-                self.crews.push(ClientGroup { work: (*work).to_owned(), count: number(count, 1, CLIENTS_MAX)? });
+                self.client_groups
+                    .push(ClientGroup { workload: (*work).to_owned(), count: number(count, 1, CLIENTS_MAX)? });
             }
             ["faults", "none"] => {
                 self.plan = Some(Plan::new());
@@ -171,17 +171,17 @@ impl ScenarioFile {
             }
             ["faults", ..] => self.draw_from(line.trim_start_matches("faults").trim())?,
             ["expect", rest @ ..] => self.expected.push(Expectation::read(rest)?),
-            ["at", ..] => self.plan.get_or_insert_default().push(Step::read(line)?),
-            _ => return Err(format!("`{line}` is not understood: {FORM}")),
+            ["at", ..] => self.plan.get_or_insert_default().push(PlannedFault::read(line)?),
+            _ => return Err(format!("`{line}` is not understood: {SYNTAX}")),
         }
         Ok(())
     }
 
-    /// A clock by its process; the sizes must have been said before.
-    fn clock(&self, who: &str) -> Result<usize, String> {
+    /// Returns the index of a process's clock. The size must already be set.
+    fn clock(&self, process: &str) -> Result<usize, String> {
         let number = |rest: &str| rest.parse::<usize>().ok().filter(|number| *number > 0);
         let members = usize::from(self.size.members);
-        let at = match who.split_at_checked(1) {
+        let at = match process.split_at_checked(1) {
             Some(("m", rest)) => number(rest).filter(|number| *number <= members).map(|number| number - 1),
             Some(("n", rest)) => {
                 let within = |number: &usize| *number <= usize::from(self.size.nodes);
@@ -189,43 +189,51 @@ impl ScenarioFile {
             }
             _ => None,
         };
-        at.ok_or_else(|| format!("there is no `{who}`: say m1 or n1, after the lines `members` and `nodes`"))
+        at.ok_or_else(|| format!("there is no `{process}`: say m1 or n1, after the lines `members` and `nodes`"))
     }
 
-    /// Whether it is one that can be run.
+    /// Sorts the plan and checks that the settings are consistent.
     ///
     /// # Errors
-    /// What does not fit with what.
-    pub fn sound(mut self) -> Result<Self, String> {
+    /// Describes the first conflict or exceeded limit.
+    pub fn validate(mut self) -> Result<Self, String> {
         if let Some(plan) = &mut self.plan {
             plan.sort_by_key(|step| step.at);
             if plan.len() > STEPS_MAX {
-                return Err(format!("{} faults are planned, at most {STEPS_MAX} are", plan.len()));
+                return Err(format!("{} faults are planned, but the limit is {STEPS_MAX}", plan.len()));
             }
-            if self.drawn_from {
-                return Err("faults are planned (lines `at`, or `faults none`) and to be drawn as well: leave one of the two away".into());
+            if self.faults_restricted {
+                return Err(
+                    "faults are both fixed (`at` lines or `faults none`) and drawn from a list: remove one of the two"
+                        .into(),
+                );
             }
-            if let Some(step) = plan.iter().find(|step| step.fault.meets(self.size).is_none()) {
-                return Err(format!("`{step}` has nobody to meet in a cluster of this size"));
+            if let Some(step) = plan.iter().find(|step| step.fault.target_count(self.size).is_none()) {
+                return Err(format!("`{step}` has no target in a cluster of this size"));
             }
             let end = self.size.span + LATE_MAX;
             if let Some(step) = plan.iter().find(|step| step.at + step.lasts > end) {
-                return Err(format!("`{step}` ends more than {} s after the storm", LATE_MAX / 1_000));
+                return Err(format!("`{step}` ends more than {} s after the fault phase", LATE_MAX / 1_000));
             }
-            let missing = |step: &&Step| step.who.iter().any(|who| !who.within(self.size));
+            let missing = |step: &&PlannedFault| step.targets.iter().any(|process| !process.within(self.size));
             if let Some(step) = plan.iter().find(missing) {
                 return Err(format!("`{step}` names a process that a cluster of this size does not have"));
             }
         }
-        let clients: u16 = self.crews.iter().map(|crew| crew.count).sum();
+        if self.size.members_only()
+            && let Some(group) = self.client_groups.iter().find(|group| group.workload != LOG_WORKLOAD)
+        {
+            return Err(format!("the workload `{}` needs nodes: add nodes, or use `{LOG_WORKLOAD}`", group.workload));
+        }
+        let clients: u16 = self.client_groups.iter().map(|group| group.count).sum();
         if clients > CLIENTS_MAX {
-            return Err(format!("{clients} clients are asked for, at most {CLIENTS_MAX} are"));
+            return Err(format!("the scenario has {clients} clients, but the limit is {CLIENTS_MAX}"));
         }
         Ok(self)
     }
 
-    /// What this sheet fixes, over what was drawn.
-    pub(crate) fn over(&self, drawn: Scenario) -> Scenario {
+    /// Overrides the drawn settings with the fixed ones.
+    pub(crate) fn apply_to(&self, drawn: Scenario) -> Scenario {
         let mut clocks = if self.clocks_right { vec![(0, 0); drawn.clocks.len()] } else { drawn.clocks };
         for (at, drift, off) in &self.clocks {
             if let Some(clock) = clocks.get_mut(*at) {
@@ -234,18 +242,18 @@ impl ScenarioFile {
         }
         Scenario {
             order: self.order.unwrap_or(drawn.order),
-            carrier: self.carrier.unwrap_or(drawn.carrier),
+            sessions: self.sessions.unwrap_or(drawn.sessions),
             clocks,
             network_micros: self.network_micros.unwrap_or(drawn.network_micros),
             disk_micros: self.disk_micros.unwrap_or(drawn.disk_micros),
-            temper: self.temper.unwrap_or(drawn.temper),
+            failure_rates: self.failure_rates.unwrap_or(drawn.failure_rates),
             pause: self.pause.unwrap_or(drawn.pause),
             pod_millis: self.pod_millis.unwrap_or(drawn.pod_millis),
             segment_bytes: self.segment_bytes.unwrap_or(drawn.segment_bytes),
             keep_bytes: self.keep_bytes.unwrap_or(drawn.keep_bytes),
             ring_events: self.ring_events.unwrap_or(drawn.ring_events),
             checkpoint_entries: self.checkpoint_entries.unwrap_or(drawn.checkpoint_entries),
-            crews: if self.crews.is_empty() { drawn.crews } else { self.crews.clone() },
+            client_groups: if self.client_groups.is_empty() { drawn.client_groups } else { self.client_groups.clone() },
             plan: self.plan.clone().unwrap_or(drawn.plan),
             from: self.from.clone(),
             expected: self.expected.clone(),
@@ -254,12 +262,12 @@ impl ScenarioFile {
     }
 }
 
-const FORM: &str = "lines are members N, nodes N, for TIME, clients N WORK, faults NAME,…, at TIME for TIME FAULT …, expect at least|most NUMBER WHAT, order fifo|random, \
+const SYNTAX: &str = "lines are members N, nodes N, for TIME, clients N WORK, faults NAME,…, at TIME for TIME FAULT …, expect at least|most NUMBER WHAT, order fifo|random, \
     sessions twin|quic, network TIME, disk TIME, pause TIME, pod Nm, segment BYTES, keep BYTES|all, ring EVENTS, checkpoint ENTRIES, machine …, clock …";
 
 fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(word: &str, least: T, most: T) -> Result<T, String> {
     let found = word.parse().ok().filter(|number| *number >= least && *number <= most);
-    found.ok_or_else(|| format!("`{word}` is no number from {least} to {most}"))
+    found.ok_or_else(|| format!("`{word}` is not a number from {least} to {most}"))
 }
 
 fn micros(word: &str, most: u64) -> Result<u64, String> {
@@ -276,23 +284,23 @@ mod tests {
 
     #[test]
     fn what_is_fixed_is_fixed_and_the_rest_is_drawn() {
-        let sheet =
+        let settings =
             ScenarioFile::read("# a remark\nmembers 5\nnodes 2 # two\nfor 1m\nclients 2 rollouts\nfaults stop,cut\n");
-        let sheet = sheet.expect("it can be read");
-        let faults = |seed| Scenario::drawn(seed, &sheet).plan;
+        let settings = settings.expect("the input is valid");
+        let faults = |seed| Scenario::drawn(seed, &settings).plan;
         assert!((0..40).flat_map(faults).all(|step| ["stop", "cut"].contains(&step.fault.name)));
-        let (one, two) = (Scenario::drawn(1, &sheet), Scenario::drawn(2, &sheet));
-        assert_eq!((one.size.members, one.size.nodes, one.size.span, one.crews.len()), (5, 2, 60_000, 1));
+        let (one, two) = (Scenario::drawn(1, &settings), Scenario::drawn(2, &settings));
+        assert_eq!((one.size.members, one.size.nodes, one.size.span, one.client_groups.len()), (5, 2, 60_000, 1));
         assert_ne!(one.clocks, two.clocks);
     }
 
     #[test]
-    fn bad_sheets_are_refused_with_their_line() {
+    fn bad_files_are_refused_with_their_line() {
         for (text, word) in [
             ("members 0", "line 1"),
             ("\n\nmembers many", "line 3"),
             ("nodes 50000", "3072"),
-            ("for ever", "span of time"),
+            ("for ever", "not a duration"),
             ("clients 2 dancers", "no work"),
             ("clients 91 rollouts", "from 1 to 90"),
             ("faults fire", "no fault"),
@@ -301,20 +309,21 @@ mod tests {
             ("at 1s for 1s lose 999", "at most 300"),
             ("at 1s for 1s jump m1 9223372036854775807", "at most"),
             ("at 1s for 1s cut m1 m1", "twice"),
-            ("members 1\nat 1s for 1s replace m1", "nobody to meet"),
-            ("at 1s for 100h stop m1", "after the storm"),
-            ("faults none\nfaults stop", "leave one of the two away"),
-            ("at 1s for 1s stop m1\nfaults stop", "leave one of the two away"),
+            ("members 1\nat 1s for 1s replace m1", "no target"),
+            ("at 1s for 100h stop m1", "after the fault phase"),
+            ("faults none\nfaults stop", "remove one of the two"),
+            ("at 1s for 1s stop m1\nfaults stop", "remove one of the two"),
             ("faults ,", "no fault is named"),
             ("network 100s", "to 50000us"),
             ("network 0s", "from 1us"),
             ("disk 99999999999us", "to 50000us"),
+            ("nodes 0\nclients 1 rollouts", "needs nodes"),
             ("hello", "not understood"),
             ("expect wonders", "say `expect at least"),
             ("expect at least 3 wonders", "not counted"),
         ] {
-            let why = ScenarioFile::read(text).err().unwrap_or_default();
-            assert!(why.contains(word), "{text}: {why}");
+            let error = ScenarioFile::read(text).err().unwrap_or_default();
+            assert!(error.contains(word), "{text}: {error}");
         }
     }
 }

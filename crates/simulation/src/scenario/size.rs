@@ -1,22 +1,29 @@
-//! How much is simulated, as the flags of `rutter simulate` say it.
-//! It draws nothing: that is the scenario's.
+//! The size of a simulated cluster and the length of its fault phase.
 use serde::{Deserialize, Serialize};
 
-/// Beyond, a run would take hours.
+/// A larger run would take hours.
 pub(crate) const MEMBERS_MAX: u16 = 9;
-/// As many nodes as there are ranges for pods (`controllers/node_ipam.rs`).
+/// The number of pod address ranges (`controllers/node_ipam.rs`).
 pub(crate) const NODES_MAX: u16 = 3_072;
-/// What a simulated node has: cores, and bytes of memory.
+/// The capacity of a simulated node.
 pub(crate) const NODE_CORES: u64 = 4;
 pub(crate) const NODE_MEMORY_BYTES: u64 = 8 << 30;
 
-/// How large a cluster, and how long it is under storms.
+/// The size of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
     pub members: u16,
     pub nodes: u16,
-    /// Milliseconds of virtual time.
+    /// The length of the fault phase, in milliseconds of virtual time.
     pub span: u64,
+}
+
+impl Size {
+    /// Whether the cluster has no nodes. Its members then run without API, controllers and scheduler.
+    #[must_use]
+    pub fn members_only(self) -> bool {
+        self.nodes == 0
+    }
 }
 
 impl Default for Size {

@@ -1,16 +1,16 @@
-//! Spans of time and names as scenario files write them. Nothing here knows what they mean.
+//! Parses and formats the durations of scenario files.
 
-/// Longest span that is read: a year, so that sums of spans stay far from their limits.
+/// The longest accepted duration: one year, so that sums cannot overflow.
 pub const SPAN_MAX: u64 = 366 * 24 * 3_600_000;
 
 const UNITS: [(&str, u64); 4] = [("ms", 1), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
 
-/// Milliseconds of `500ms`, `3s`, `2m` or `1h`.
+/// Parses `500ms`, `3s`, `2m` or `1h` into milliseconds.
 ///
 /// # Errors
-/// What would be right.
+/// If the text is not a duration, or exceeds `SPAN_MAX`.
 pub fn millis(word: &str) -> Result<u64, String> {
-    let wrong = || format!("`{word}` is no span of time: say such as 500ms, 30s, 2m or 1h");
+    let wrong = || format!("`{word}` is not a duration: use a value such as 500ms, 30s, 2m or 1h");
     let found = UNITS.iter().find_map(|(unit, size)| Some((word.strip_suffix(unit)?, size)));
     let (digits, size) =
         found.filter(|(digits, _)| digits.bytes().all(|byte| byte.is_ascii_digit())).ok_or_else(wrong)?;
@@ -18,7 +18,7 @@ pub fn millis(word: &str) -> Result<u64, String> {
     millis.filter(|millis| *millis <= SPAN_MAX).ok_or_else(wrong)
 }
 
-/// The shortest way to write so many milliseconds.
+/// Formats milliseconds, as whole seconds if possible.
 #[must_use]
 pub fn span(millis: u64) -> String {
     if millis > 0 && millis % 1_000 == 0 { format!("{}s", millis / 1_000) } else { format!("{millis}ms") }

@@ -1,188 +1,76 @@
-//! A client: creates, updates, deletes, compares and swaps, reads; tries again under the same command id on any member, and
-//! keeps honest books of what it was told. What it does not know, it says it does not know.
-use crate::evidence::log_calls::{Asked, Call, Recorder, Told};
-use crate::harness::log_endpoint::{Answer, Ask, LogEndpoints};
-use crate::members_only::workload::Workload;
-use crate::world::World;
+//! Clients that bypass the API. They create, update, delete and read a few shared keys straight in the log, with and
+//! without revision conditions. Unconditional writes reveal consensus bugs that the API's conditions hide.
+use super::worker::{Work, Worker};
+use crate::evidence::log_calls::LogOperation;
+use crate::harness::log_client::{LogClient, RESOURCE, body};
+use crate::scenario::LOG_WORKLOAD;
 use crate::world::random::Stream;
-use crate::world::trace::Node;
-use api::command::{Change, Command, CommandId, Condition, Outcome, Write};
-use api::object::Body;
-use api::object::facet::Facet;
+use api::command::{Change, CommandId, Condition, Write};
 use api::object::key::Key;
-use api::revision::Revision;
-use consensus::{SubmitError, TransportError};
-use std::collections::BTreeMap;
-use std::time::Duration;
+use serde_json::json;
 
-/// The resource that clients write.
-pub const RESOURCE: &str = "configmaps";
-/// How often a call is tried before the client gives up and does not know.
-const ATTEMPTS_MAX: u32 = 12;
+pub(super) const WORK: Work = Work {
+    name: LOG_WORKLOAD,
+    says: "write, read and watch a few keys straight in the log, without the API; drawn only for clusters without nodes",
+    most: 5,
+    act: |worker| Box::pin(call_once_or_burst(worker)),
+};
 
-/// One client and what it remembers.
-pub struct Client {
-    pub node: Node,
-    world: World,
-    doors: LogEndpoints,
-    recorder: Recorder,
-    random: Stream,
-    /// The revision it saw last of each key, if it was there.
-    known: BTreeMap<Key, Option<Revision>>,
+/// The namespaces of the keys. No workload deletes them.
+pub(super) const NAMESPACES: [&str; 2] = ["default", "kube-system"];
+const KEYS: u64 = 10;
+
+/// Creates the namespaces in a cluster that runs no bootstrap. Returns whether that succeeded.
+pub(crate) async fn create_namespaces(client: &mut LogClient) -> bool {
+    let create = |name: &str| {
+        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+        let body = api::kinds::body("namespaces", &namespace).expect("the value is a complete object");
+        Write { key: Key::new("namespaces", "", name), condition: Condition::Absent, change: Change::Put(body) }
+    };
+    client.submit(CommandId(u128::MAX - 1), NAMESPACES.map(create).into()).await
 }
 
-enum Attempt {
-    Told(Told),
-    /// Surely nothing happened.
-    NotDone,
-    Doubt,
+/// Makes one write to a new key. Returns whether it succeeded.
+pub(crate) async fn probe(client: &mut LogClient) -> bool {
+    let (id, key) = (CommandId(u128::MAX), Key::new(RESOURCE, NAMESPACES[0], "probe"));
+    client.submit(id, vec![Write { change: Change::Put(body(&key, id)), key, condition: Condition::Absent }]).await
 }
 
-/// The object that a command writes: its token names the command, so that each write can be found again.
-#[must_use]
-pub fn body(key: &Key, id: CommandId) -> Body {
-    let value = serde_json::json!({
-        "apiVersion": "v1", "kind": "ConfigMap",
-        "metadata": {"name": &*key.name, "namespace": &*key.namespace},
-        "data": {"token": format!("{:032x}", id.0)},
-    });
-    Body::new(&value, Facet::default()).expect("it has all that an object needs")
-}
-
-impl Client {
-    #[must_use]
-    pub fn new(node: Node, world: &World, doors: &LogEndpoints, recorder: &Recorder) -> Self {
-        let random = world.stream(&format!("client {}", node.0));
-        let (world, doors, recorder) = (world.clone(), doors.clone(), recorder.clone());
-        Self { node, world, doors, recorder, random, known: BTreeMap::new() }
-    }
-
-    /// Does its share of the workload.
-    pub async fn work(mut self, load: Workload) {
-        for _ in 0..load.calls_each {
-            let asked = self.choose(load.keys);
-            self.call(asked).await;
-            let pause = self.random.around(load.pause_micros);
-            rt::sleep(Duration::from_micros(pause)).await;
-        }
-    }
-
-    fn choose(&mut self, keys: u32) -> Asked {
-        let key = self.key(keys);
-        let seen = self.known.get(&key).copied();
-        let id = CommandId(u128::from(self.random.bits()) << 64 | u128::from(self.random.bits()));
-        let put = Change::Put(body(&key, id));
-        let blind = self.random.chance(300);
-        let (condition, change) = match (self.random.below(10), seen.flatten()) {
-            (0..=2, _) => return Asked::Read(key),
-            (3, Some(revision)) if !blind => (Condition::Revision(revision), Change::Delete),
-            (3, _) => (Condition::Exists, Change::Delete),
-            (4..=6, _) if seen != Some(None) && blind => (Condition::Exists, put),
-            (_, Some(revision)) => (Condition::Revision(revision), put),
-            (_, None) => (Condition::Absent, put),
-        };
-        let mut writes = vec![Write { key: key.clone(), condition, change }];
-        let other = self.key(keys);
-        if self.random.chance(150) && other != key {
-            // Two objects, all or nothing.
-            let condition = match self.known.get(&other).copied().flatten() {
-                Some(revision) => Condition::Revision(revision),
-                None => Condition::Absent,
-            };
-            writes.push(Write { change: Change::Put(body(&other, id)), key: other, condition });
-        }
-        Asked::Write(command(self.node, id, writes))
-    }
-
-    fn key(&mut self, keys: u32) -> Key {
-        let number = self.random.below(u64::from(keys));
-        Key::new(RESOURCE, if number % 3 == 0 { "a" } else { "b" }, &format!("k{number}"))
-    }
-
-    /// Makes one call, with retries, and records it. What it was told.
-    pub async fn call(&mut self, asked: Asked) -> Told {
-        let begin = self.world.time();
-        let number = self.recorder.with(|history| {
-            let asked = asked.clone();
-            history.calls.push(Call { client: self.node, begin, end: None, asked, told: Told::Unknown });
-            history.calls.len() - 1
-        });
-        let mut doubt = false;
-        let mut told = Told::Unknown;
-        for attempt in 0..ATTEMPTS_MAX {
-            match self.attempt(&asked).await {
-                Attempt::Told(answer) => {
-                    told = answer;
-                    break;
-                }
-                Attempt::NotDone => {}
-                Attempt::Doubt => doubt = true,
-            }
-            let pause = self.random.around(20_000 << attempt.min(6));
-            rt::sleep(Duration::from_micros(pause)).await;
-        }
-        if matches!(told, Told::Unknown) && !doubt && matches!(asked, Asked::Write(_)) {
-            told = Told::NotDone;
-        }
-        self.remember(&asked, &told);
-        let end = Some(self.world.time()).filter(|_| !matches!(told, Told::Unknown));
-        self.world.note("told", number as u64, end.unwrap_or(0));
-        self.recorder.with(|history| {
-            let call = &mut history.calls[number];
-            (call.end, call.told) = (end, told.clone());
-        });
-        told
-    }
-
-    async fn attempt(&mut self, asked: &Asked) -> Attempt {
-        let members = self.doors.members().to_vec();
-        let to = *self.random.pick(&members);
-        let patience = Duration::from_millis(self.random.between(500, 12_000));
-        let ask = match asked {
-            Asked::Write(command) => Ask::Submit(command.clone()),
-            Asked::Read(key) => Ask::Read(key.clone()),
-        };
-        match self.doors.ask(self.node, to, ask, patience).await {
-            Some(Ok(Answer::Submitted(Ok(outcome)))) => Attempt::Told(Told::Outcome(outcome)),
-            Some(Ok(Answer::Read(Ok(found)))) => Attempt::Told(Told::Read(found)),
-            Some(Ok(Answer::Submitted(Err(SubmitError::Unavailable(_) | SubmitError::TooLarge(_))))) => {
-                Attempt::NotDone
-            }
-            Some(Err(TransportError::Unreachable(_))) => Attempt::NotDone,
-            _ => Attempt::Doubt,
-        }
-    }
-
-    fn remember(&mut self, asked: &Asked, told: &Told) {
-        match (asked, told) {
-            (Asked::Read(key), Told::Read(found)) => {
-                self.known.insert(key.clone(), found.object.as_ref().map(|object| object.revision));
-            }
-            (Asked::Write(command), Told::Outcome(Outcome::Done { first, .. })) => {
-                for (write, revision) in command.writes.iter().zip(first.0..) {
-                    let there = matches!(write.change, Change::Put(_));
-                    self.known.insert(write.key.clone(), Some(Revision(revision)).filter(|_| there));
-                }
-            }
-            // It was surprised, so it looks anew before it writes there again.
-            (Asked::Write(command), _) => command.writes.iter().for_each(|write| {
-                self.known.remove(&write.key);
-            }),
-            _ => {}
-        }
+async fn call_once_or_burst(worker: &mut Worker) {
+    let calls = if worker.random.chance(100) { worker.random.between(2, 10) } else { 1 };
+    for _ in 0..calls {
+        call(&mut worker.log, &mut worker.random).await;
     }
 }
 
-/// A command of a simulated client.
-#[must_use]
-pub fn command(client: Node, id: CommandId, writes: Vec<Write>) -> Command {
-    Command {
-        id,
-        actor: format!("client-{}", client.0).into(),
-        agent: "simulation".into(),
-        cause: Revision(0),
-        read: Revision(0),
-        note: "".into(),
-        writes,
+async fn call(client: &mut LogClient, random: &mut Stream) {
+    let key = draw_key(random);
+    if random.chance(300) {
+        client.call(LogOperation::Read(key)).await;
+        return;
     }
+    let id = CommandId(u128::from(random.bits()) << 64 | u128::from(random.bits()));
+    let (known, put, blind) = (client.known_revision(&key), Change::Put(body(&key, id)), random.chance(300));
+    let (condition, change) = match (random.below(7), known.flatten()) {
+        (0, Some(revision)) if !blind => (Condition::Revision(revision), Change::Delete),
+        (0, _) => (Condition::Exists, Change::Delete),
+        (1..=3, _) if known != Some(None) && blind => (Condition::Exists, put),
+        (_, Some(revision)) => (Condition::Revision(revision), put),
+        (_, None) => (Condition::Absent, put),
+    };
+    let mut writes = vec![Write { key: key.clone(), condition, change }];
+    let other = draw_key(random);
+    if random.chance(150) && other != key {
+        // An atomic write of two objects.
+        let condition = client.known_revision(&other).flatten().map_or(Condition::Absent, Condition::Revision);
+        writes.push(Write { change: Change::Put(body(&other, id)), key: other, condition });
+    }
+    client.submit(id, writes).await;
+}
+
+/// Prefers low numbers, so that clients often conflict.
+fn draw_key(random: &mut Stream) -> Key {
+    let limit = random.between(2, KEYS);
+    let number = random.below(limit);
+    Key::new(RESOURCE, NAMESPACES[usize::from(number % 3 != 0)], &format!("k{number}"))
 }

@@ -1,6 +1,8 @@
 //! What all kinds of work share: the client that does it, and the shape of a kind. It knows none of them.
-use crate::evidence::{Watched, Watches};
-use crate::harness::api_client::{Asked, Client, Told};
+use crate::evidence::{ApiWatch, ApiWatches};
+use crate::harness::Harness;
+use crate::harness::api_client::{ApiClient, ApiRequest, ApiResponse};
+use crate::harness::log_client::LogClient;
 use crate::harness::watch_client;
 use crate::scenario::Scenario;
 use crate::world::random::Stream;
@@ -40,10 +42,11 @@ pub(crate) struct Counts {
 
 /// One client, whatever its work.
 pub(crate) struct Worker {
-    pub(super) client: Client,
+    pub(super) client: ApiClient,
+    pub(crate) log: LogClient,
     pub(super) random: Stream,
     pub(super) counts: Counts,
-    watches: Watches,
+    watches: ApiWatches,
     pub(super) pod_millis: u64,
     pub(super) nodes: u64,
     /// Its number among all clients.
@@ -51,11 +54,18 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    pub(crate) fn new(node: Node, client: Client, scenario: &Scenario, counts: &Counts, watches: &Watches) -> Self {
+    pub(crate) fn new(
+        node: Node,
+        harness: &Harness,
+        scenario: &Scenario,
+        counts: &Counts,
+        watches: &ApiWatches,
+    ) -> Self {
         let random = Stream::new(scenario.seed, &format!("client {}", node.0));
         let nodes = u64::from(scenario.size.nodes);
         let (counts, watches, pod_millis) = (counts.clone(), watches.clone(), scenario.pod_millis);
-        Self { client, random, counts, watches, pod_millis, nodes, number: node.0 }
+        let (client, log) = (harness.api_client(node), harness.log_client(node));
+        Self { client, log, random, counts, watches, pod_millis, nodes, number: node.0 }
     }
 
     /// Does its work until `end`, with about so many milliseconds between two acts.
@@ -76,18 +86,18 @@ impl Worker {
     }
 
     /// Sends a request of any form.
-    pub(super) async fn send(&mut self, asked: Asked) -> Option<(u16, Value)> {
+    pub(super) async fn send(&mut self, asked: ApiRequest) -> Option<(u16, Value)> {
         let told = self.client.send(asked).await;
         self.counted(told)
     }
 
-    fn counted(&self, told: Told) -> Option<(u16, Value)> {
+    fn counted(&self, told: ApiResponse) -> Option<(u16, Value)> {
         match told {
-            Told::Answer(code, value) => {
+            ApiResponse::Answer(code, value) => {
                 self.counts.answered.fetch_add(1, Ordering::Relaxed);
                 Some((code, value))
             }
-            Told::Unknown => {
+            ApiResponse::Unknown => {
                 self.counts.unanswered.fetch_add(1, Ordering::Relaxed);
                 None
             }
@@ -103,7 +113,7 @@ impl Worker {
         seconds: u64,
     ) {
         let watched =
-            Watched { resource, label, namespace: Some(namespace), from, left: Some(from), ..Watched::default() };
+            ApiWatch { resource, label, namespace: Some(namespace), from, left: Some(from), ..ApiWatch::default() };
         let number = self.watches.begin(watched);
         let mut at = from;
         watch_client::follow(&mut self.client, &self.watches, (number, path, label), &mut at, Some(seconds)).await;

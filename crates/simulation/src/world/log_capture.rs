@@ -1,7 +1,6 @@
-//! What the code under test logs (`tracing`): hashed into the trace for a deep comparison, or kept as text for a report. A sweep
-//! wants neither and pays for neither.
+//! Captures the `tracing` output of the simulated processes for a failure report. Normal runs skip this cost.
 use crate::world::World;
-use crate::world::trace::{Node, hash};
+use crate::world::trace::Node;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,11 +14,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 pub enum Wanted {
     #[default]
     Nothing,
-    /// Each, down to debug, goes into the digest.
-    Hashed,
-    /// The last of each node are kept as text.
-    Kept,
-    /// As `Kept`, without what Raft says of every step.
+    /// Keeps the last lines of each process, except those of openraft.
     Ours,
 }
 
@@ -80,8 +75,7 @@ impl Subscriber for Listener {
         match self.wanted {
             Wanted::Nothing => {}
             Wanted::Ours if event.metadata().target().starts_with("openraft") => {}
-            Wanted::Hashed => self.world.note_at(node, "log", hash(text.0.as_bytes()), 0),
-            Wanted::Kept | Wanted::Ours => {
+            Wanted::Ours => {
                 let time = self.world.time();
                 let (seconds, micros) = (time / 1_000_000_000, time / 1_000 % 1_000_000);
                 let line = format!(

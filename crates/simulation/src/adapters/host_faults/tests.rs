@@ -3,7 +3,7 @@ use super::HostCall;
 use crate::adapters::machine::Machine;
 use crate::harness::Harness;
 use crate::harness::addresses::CLIENTS;
-use crate::harness::api_client::{Client, Told};
+use crate::harness::api_client::{ApiClient, ApiResponse};
 use crate::run::form;
 use crate::scenario::Scenario;
 use crate::scenario::file::ScenarioFile;
@@ -20,7 +20,7 @@ const RUN_NANOS_MAX: u64 = 1_000_000_000_000;
 /// A cluster whose node `n1` runs on `machine`.
 struct TestCluster {
     harness: Harness,
-    client: Client,
+    client: ApiClient,
     machine: Machine,
 }
 
@@ -32,7 +32,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F)
         let (passed, result) = tokio::sync::mpsc::unbounded_channel();
         world.spawn_on(Node::default(), "test", async move {
             form(&harness, 2).await.expect("the cluster forms");
-            let client = Client::new(&harness.addresses, Node(CLIENTS + 1), &harness.apis(), &harness.speech);
+            let client = harness.api_client(Node(CLIENTS + 1));
             test(TestCluster { machine: harness.machines()["n1"].clone(), client, harness }).await;
             passed.send(()).expect("the receiver outlives the world");
         });
@@ -48,7 +48,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F)
 impl TestCluster {
     async fn create(&mut self, resource: &str, object: Value) {
         let response = self.client.ask("POST", &format!("/api/v1/namespaces/default/{resource}"), object).await;
-        assert!(matches!(response, Told::Answer(201, _)), "{response:?}");
+        assert!(matches!(response, ApiResponse::Answer(201, _)), "{response:?}");
     }
 
     /// Creates a pod on `n1` with two containers. Its image and its optional ConfigMap have the pod's name.

@@ -1,6 +1,7 @@
 //! The network's promises: order may change, nothing comes twice, a cut is one way, and what is under way outlives its sender.
 use super::*;
 use crate::world::Order;
+use bytes::Bytes;
 
 const SECOND: Nanos = 1_000_000_000;
 
@@ -9,7 +10,7 @@ fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize,
     let world = World::new(3, Order::Fifo);
     let network = Network::new(&world, 1_000_000);
     let seen: Arc<Mutex<(Vec<Bytes>, usize, usize)>> = Arc::default();
-    let mut letters = network.listen(Node(2));
+    let (inbox, mut letters) = mpsc::unbounded_channel::<Message<(u64, Bytes), Bytes>>();
     let record = seen.clone();
     world.spawn_on(Node(2), "echo", async move {
         while let Some(((from, request), answer)) = letters.recv().await {
@@ -22,9 +23,9 @@ fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize,
     setup(&world, &network);
     let (record, wires) = (seen.clone(), network.clone());
     world.spawn_on(Node(1), "asker", async move {
-        let to = MemberInfo { id: 2, ..MemberInfo::default() };
         for number in 0..count {
-            let call = wires.transport(Node(1)).call(&to, Bytes::from(number.to_string()));
+            let (inbox, request) = (inbox.clone(), (1, Bytes::from(number.to_string())));
+            let call = wires.exchange((Node(1), Node(2)), number, request, move || Some(inbox));
             let record = record.clone();
             rt::spawn("call", async move {
                 match rt::timeout(Duration::from_secs(1), call).await {

@@ -1,5 +1,5 @@
-//! Whether names resolve on every machine: a Service has its address, a headless one those of the pods that are ready behind it, and each of
-//! its pods that has a host name its own.
+//! Checks cluster DNS on every machine. A Service resolves to its cluster IP, a headless Service to its ready pods, and
+//! the host name of such a pod to the pod's address.
 use api::object::Object;
 use node::dns::Known;
 use node::dns::zone::{Data, Found, Zone};
@@ -7,25 +7,25 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
 
-/// The first name that does not lead where it should, on a machine whose node is there.
-pub(super) fn unresolved(view: &View, machines: &BTreeMap<String, Option<Known>>) -> Result<(), String> {
+/// Reports the first name that resolves wrongly on the machine of a registered node.
+pub(super) fn check_dns(view: &View, machines: &BTreeMap<String, Option<Known>>) -> Result<(), String> {
     for (node, known) in machines.iter().filter(|(name, _)| view.get("nodes", "", name).is_some()) {
-        let Some(known) = known else { return Err(format!("node {node} was told of no names")) };
+        let Some(known) = known else { return Err(format!("node {node} has no DNS records")) };
         let zone = Zone::new(known);
-        let resolves = |service| resolves(view, &zone, service);
+        let check_service = |service| check_service(view, &zone, service);
         view.list("services", None)
-            .try_for_each(|service| resolves(service))
-            .map_err(|why| format!("on {node} {why}"))?;
+            .try_for_each(|service| check_service(service))
+            .map_err(|error| format!("on {node} {error}"))?;
     }
     Ok(())
 }
 
-fn resolves(view: &View, zone: &Zone, service: &Object) -> Result<(), String> {
+fn check_service(view: &View, zone: &Zone, service: &Object) -> Result<(), String> {
     let (namespace, value) = (&service.key.namespace, service.value());
     let name = format!("{}.{namespace}.svc.{}", service.key.name, zone.domain());
     let own = value["spec"]["clusterIP"].as_str().unwrap_or_default();
     if own != "None" {
-        return leads(zone, &name, &BTreeSet::from([own.to_owned()]));
+        return check_addresses(zone, &name, &BTreeSet::from([own.to_owned()]));
     }
     let slices = view.list("endpointslices.discovery.k8s.io", Some(namespace));
     let slices = slices.filter(|slice| slice.facet.label("kubernetes.io/service-name") == Some(&*service.key.name));
@@ -42,10 +42,10 @@ fn resolves(view: &View, zone: &Zone, service: &Object) -> Result<(), String> {
             }
         }
     }
-    hosts.iter().try_for_each(|(name, wanted)| leads(zone, name, wanted))
+    hosts.iter().try_for_each(|(name, wanted)| check_addresses(zone, name, wanted))
 }
 
-fn leads(zone: &Zone, name: &str, wanted: &BTreeSet<String>) -> Result<(), String> {
+fn check_addresses(zone: &Zone, name: &str, wanted: &BTreeSet<String>) -> Result<(), String> {
     let Found::Here(data) = zone.find(name) else { return Err(format!("the name {name} does not exist")) };
     let address = |data: &Data| match data {
         Data::Address(address) => Some(address.to_string()),
@@ -54,6 +54,6 @@ fn leads(zone: &Zone, name: &str, wanted: &BTreeSet<String>) -> Result<(), Strin
     let there: BTreeSet<String> = data.iter().filter_map(address).collect();
     match there == *wanted {
         true => Ok(()),
-        false => Err(format!("{name} leads to {there:?}, it should to {wanted:?}")),
+        false => Err(format!("{name} resolves to {there:?}, expected {wanted:?}")),
     }
 }

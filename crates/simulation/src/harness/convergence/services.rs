@@ -1,4 +1,4 @@
-//! Whether each Service leads to the ready pods that it selects and to no others, and every node was told of exactly that.
+//! Checks that the endpoints of each Service are exactly its ready pods, and that every node has applied them.
 use crate::adapters::services::SimulatedServices;
 use api::object::Object;
 use controllers::cluster_dns::is_slice_of_other_node;
@@ -8,45 +8,45 @@ use store::view::View;
 
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 
-/// The first Service that is not served as it should be.
-pub(super) fn unserved(view: &View, nodes: &BTreeMap<String, SimulatedServices>) -> Result<(), String> {
-    view.list("services", None).try_for_each(|service| leads(view, service))?;
+/// Reports the first Service with wrong endpoints, or the first node with stale rules.
+pub(super) fn check_services(view: &View, nodes: &BTreeMap<String, SimulatedServices>) -> Result<(), String> {
+    view.list("services", None).try_for_each(|service| check_addresses(view, service))?;
     let versions =
-        |resource| view.list(resource, None).map(|object| (object, mark(&object.value()))).collect::<Vec<_>>();
+        |resource| view.list(resource, None).map(|object| (object, version(&object.value()))).collect::<Vec<_>>();
     let (all_services, all_slices) = (versions("services"), versions(SLICES));
-    for (name, told) in nodes {
-        let (services, slices) = told.applied();
-        for (resource, told, all) in [("services", services, &all_services), (SLICES, slices, &all_slices)] {
-            let told: BTreeSet<String> = told.iter().map(mark).collect();
+    for (name, applied) in nodes {
+        let (services, slices) = applied.applied();
+        for (resource, applied, all) in [("services", services, &all_services), (SLICES, slices, &all_slices)] {
+            let applied: BTreeSet<String> = applied.iter().map(version).collect();
             let needed = all.iter().filter(|(object, _)| !is_slice_of_other_node(object, name));
             let wanted: BTreeSet<String> = needed.map(|(_, version)| version.clone()).collect();
-            if told != wanted {
-                return Err(format!("node {name} serves {resource} {told:?}, there are {wanted:?}"));
+            if applied != wanted {
+                return Err(format!("node {name} serves {resource} {applied:?}, expected {wanted:?}"));
             }
         }
     }
     Ok(())
 }
 
-/// Whether the Service of the API leads to the members and to nobody else; `members`: where they serve it.
-pub(super) fn without_members<'a>(view: &View, members: impl Iterator<Item = &'a str>) -> Result<(), String> {
+/// Checks that the endpoints of the Service `kubernetes` are exactly the API addresses in `members`.
+pub(super) fn check_api_endpoints<'a>(view: &View, members: impl Iterator<Item = &'a str>) -> Result<(), String> {
     let wanted: BTreeSet<&str> = members.filter_map(|address| Some(address.rsplit_once(':')?.0)).collect();
     let slice = view.get(SLICES, "default", "kubernetes").map(|slice| slice.value()).unwrap_or_default();
     let endpoints = slice["endpoints"].as_array().into_iter().flatten();
     let there: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()).collect();
     match there == wanted {
         true => Ok(()),
-        false => Err(format!("the Service kubernetes leads to {there:?}, members are at {wanted:?}")),
+        false => Err(format!("the Service kubernetes has the endpoints {there:?}, but the members are at {wanted:?}")),
     }
 }
 
-/// Which object in which state.
-fn mark(object: &Value) -> String {
+/// Identifies a version of an object.
+fn version(object: &Value) -> String {
     let meta = &object["metadata"];
     format!("{} {}", meta["uid"], meta["resourceVersion"])
 }
 
-fn leads(view: &View, service: &Object) -> Result<(), String> {
+fn check_addresses(view: &View, service: &Object) -> Result<(), String> {
     let (namespace, name, value) = (&service.key.namespace, &*service.key.name, service.value());
     let Some(selector) = value["spec"]["selector"].as_object().filter(|selector| !selector.is_empty()) else {
         return Ok(());
@@ -72,6 +72,8 @@ fn leads(view: &View, service: &Object) -> Result<(), String> {
     }
     match there == wanted {
         true => Ok(()),
-        false => Err(format!("service {namespace}/{name} leads to {there:?}, ready are {wanted:?}")),
+        false => {
+            Err(format!("service {namespace}/{name} has the endpoints {there:?}, but its ready pods are {wanted:?}"))
+        }
     }
 }

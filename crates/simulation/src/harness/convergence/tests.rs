@@ -1,6 +1,6 @@
-//! The invariants of routes and names, each broken on purpose.
-use super::dns::unresolved;
-use super::routes::unreached;
+//! The checks of routes and DNS detect wrong states.
+use super::dns::check_dns;
+use super::routes::check_routes;
 use api::command::{Change, Command, CommandId, Condition, Entry, Write};
 use api::object::key::Key;
 use api::revision::{Millis, Revision};
@@ -41,13 +41,13 @@ fn a_missing_route_a_stale_route_and_a_pod_outside_its_range_are_found() {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "d", "name": "p"},
             "spec": {"nodeName": "n2"}, "status": {"phase": "Running", "podIP": address}});
         let machines = [("n1".into(), Some(Reach { own: Some(route(1).range), others }))];
-        unreached(&view(&[node(1), node(2), ("pods", pod)]), &machines.into())
+        check_routes(&view(&[node(1), node(2), ("pods", pod)]), &machines.into())
     };
     assert_eq!(check("10.244.2.5", vec![route(2)]), Ok(()));
     for wrong in [vec![], vec![route(2), route(3)], vec![Route { address: route(3).address, ..route(2) }]] {
-        assert!(check("10.244.2.5", wrong).is_err_and(|why| why.contains("has routes to")));
+        assert!(check("10.244.2.5", wrong).is_err_and(|error| error.contains("has routes to")));
     }
-    assert!(check("10.244.3.5", vec![route(2)]).is_err_and(|why| why.contains("is at 10.244.3.5")));
+    assert!(check("10.244.3.5", vec![route(2)]).is_err_and(|error| error.contains("is at 10.244.3.5")));
 }
 
 #[test]
@@ -55,9 +55,9 @@ fn a_missing_name_and_a_stale_address_are_found() {
     let service = |address: &str| json!({"apiVersion": "v1", "kind": "Service", "metadata": {"namespace": "d", "name": "web"}, "spec": {"clusterIP": address}});
     let check = |services: Vec<Value>| {
         let known = Known { domain: "cluster.local".into(), services, ..Known::default() };
-        unresolved(&view(&[node(1), ("services", service("10.96.0.7"))]), &[("n1".into(), Some(known))].into())
+        check_dns(&view(&[node(1), ("services", service("10.96.0.7"))]), &[("n1".into(), Some(known))].into())
     };
     assert_eq!(check(vec![service("10.96.0.7")]), Ok(()));
-    assert!(check(vec![]).is_err_and(|why| why.contains("does not exist")));
-    assert!(check(vec![service("10.96.0.8")]).is_err_and(|why| why.contains("10.96.0.8")));
+    assert!(check(vec![]).is_err_and(|error| error.contains("does not exist")));
+    assert!(check(vec![service("10.96.0.8")]).is_err_and(|error| error.contains("10.96.0.8")));
 }

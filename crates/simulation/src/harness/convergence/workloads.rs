@@ -1,14 +1,14 @@
-//! What a view itself says of rest: whether nodes are ready and workloads have what they want. Of the machines it knows nothing.
+//! Convergence checks that need only a view: nodes are ready, and workloads have their desired pods.
 use api::object::Object;
 use api::object::uid::Uid;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use store::view::View;
 
-/// What a view says itself is not at rest, by uid: nodes that are tainted, namespaces that end, workloads and pods that are not ready.
-pub(crate) fn restless(view: &View) -> BTreeSet<Uid> {
+/// Returns the objects that have not converged: tainted nodes, terminating namespaces, unready workloads and pods.
+pub(crate) fn unconverged(view: &View) -> BTreeSet<Uid> {
     let unready = |pod: &Object| {
-        if ended(pod) {
+        if is_terminated(pod) {
             return false;
         }
         let value = pod.value();
@@ -16,25 +16,25 @@ pub(crate) fn restless(view: &View) -> BTreeSet<Uid> {
         let ready = conditions.any(|one| one["type"] == "Ready" && one["status"] == "True");
         !ready || pod.facet.deleting.is_some() || value["status"]["phase"] != "Running"
     };
-    let restless = |object: &&Object| match &*object.key.resource {
+    let unconverged = |object: &&Object| match &*object.key.resource {
         "nodes" => !ready(object),
         "namespaces" => object.facet.deleting.is_some(),
-        "deployments.apps" => rolled_out(&object.value()).is_err(),
-        "replicasets.apps" => filled(&object.value()).is_err(),
-        "jobs.batch" => worked_off(&object.value()).is_err(),
-        "statefulsets.apps" => lined_up(view, object).is_err(),
+        "deployments.apps" => check_deployment(&object.value()).is_err(),
+        "replicasets.apps" => check_replica_set(&object.value()).is_err(),
+        "jobs.batch" => check_job(&object.value()).is_err(),
+        "statefulsets.apps" => check_stateful_set(view, object).is_err(),
         "pods" => unready(object),
-        _ => stray(view, object),
+        _ => in_deleted_namespace(view, object),
     };
-    view.all().map(|object| &**object).filter(restless).map(|object| object.uid).collect()
+    view.all().map(|object| &**object).filter(unconverged).map(|object| object.uid).collect()
 }
 
-/// In a namespace that is gone.
-pub(crate) fn stray(view: &View, object: &Object) -> bool {
+/// Whether the object's namespace was deleted.
+pub(crate) fn in_deleted_namespace(view: &View, object: &Object) -> bool {
     !object.key.namespace.is_empty() && view.get("namespaces", "", &object.key.namespace).is_none()
 }
 
-/// Whether a node is ready and takes pods.
+/// Whether a node is ready and has no taints.
 pub(crate) fn ready(node: &Object) -> bool {
     let value = node.value();
     let mut conditions = value["status"]["conditions"].as_array().into_iter().flatten();
@@ -42,8 +42,8 @@ pub(crate) fn ready(node: &Object) -> bool {
         && value["spec"]["taints"].as_array().is_none_or(Vec::is_empty)
 }
 
-/// Whether a Deployment has what it wants.
-pub(crate) fn rolled_out(deployment: &Value) -> Result<(), String> {
+/// Checks that a Deployment's rollout is complete.
+pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
     let (meta, spec, status) = (&deployment["metadata"], &deployment["spec"], &deployment["status"]);
     let wanted = spec["replicas"].as_u64().unwrap_or(1);
     let is = |member: &str| status[member].as_u64().unwrap_or(0);
@@ -55,8 +55,8 @@ pub(crate) fn rolled_out(deployment: &Value) -> Result<(), String> {
     Err(format!("deployment {}/{} wants {wanted}: {status}", meta["namespace"], meta["name"]))
 }
 
-/// Whether a ReplicaSet has what it wants.
-pub(crate) fn filled(set: &Value) -> Result<(), String> {
+/// Checks that all desired replicas of a ReplicaSet are available.
+pub(crate) fn check_replica_set(set: &Value) -> Result<(), String> {
     let wanted = set["spec"]["replicas"].as_u64().unwrap_or(1);
     let is = |member: &str| set["status"][member].as_u64().unwrap_or(0);
     if ["replicas", "readyReplicas", "availableReplicas"].iter().all(|member| is(member) == wanted) {
@@ -68,17 +68,17 @@ pub(crate) fn filled(set: &Value) -> Result<(), String> {
     ))
 }
 
-/// Whether a pod has done its work and is kept for its logs: nobody is to count it, and its address is given back. One that must run
-/// for ever never has.
-pub(crate) fn ended(pod: &Object) -> bool {
-    let ended = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
+/// Whether a pod has terminated, has released its address, and has no finalizer. Never true with `restartPolicy:
+/// Always`.
+pub(crate) fn is_terminated(pod: &Object) -> bool {
+    let is_terminated = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
     let works_on = pod.facet.field("spec.restartPolicy") == Some("Always");
     let left = pod.facet.field("status.podIP").is_none();
-    ended && left && !works_on && pod.facet.deleting.is_none() && !pod.facet.finalizers
+    is_terminated && left && !works_on && pod.facet.deleting.is_none() && !pod.facet.finalizers
 }
 
-/// Whether a Job has ended for good, is suspended, or has all pods at work that it wants for as long as they run.
-pub(crate) fn worked_off(job: &Value) -> Result<(), String> {
+/// Checks that a Job is finished, is suspended, or has all its desired pods running.
+pub(crate) fn check_job(job: &Value) -> Result<(), String> {
     let (meta, spec, status) = (&job["metadata"], &job["spec"], &job["status"]);
     let is = |member: &str| status[member].as_u64().unwrap_or(0);
     let holds = |kind: &str| {
@@ -91,35 +91,35 @@ pub(crate) fn worked_off(job: &Value) -> Result<(), String> {
         None if is("succeeded") > 0 => is("active"),
         None => parallelism,
     };
-    let rests = if holds("Complete") || holds("Failed") {
+    let settled = if holds("Complete") || holds("Failed") {
         spec["ttlSecondsAfterFinished"].is_null() && is("active") == 0
     } else if spec["suspend"] == true {
         holds("Suspended") && is("active") == 0
     } else {
         is("active") == wanted && is("ready") == wanted && spec["activeDeadlineSeconds"].is_null()
     };
-    match rests && is("terminating") == 0 && meta["deletionTimestamp"].is_null() {
+    match settled && is("terminating") == 0 && meta["deletionTimestamp"].is_null() {
         true => Ok(()),
         false => Err(format!("job {}/{} wants {wanted}: {spec} {status}", meta["namespace"], meta["name"])),
     }
 }
 
-/// Whether a StatefulSet has its pods, all ready, and of the revision that its strategy wants.
-pub(crate) fn lined_up(view: &View, set: &Object) -> Result<(), String> {
+/// Checks that all pods of a StatefulSet are ready and have the revision that its update strategy requires.
+pub(crate) fn check_stateful_set(view: &View, set: &Object) -> Result<(), String> {
     let value = set.value();
     let (spec, status) = (&value["spec"], &value["status"]);
     let wanted = spec["replicas"].as_u64().unwrap_or(1);
     let start = spec["ordinals"]["start"].as_u64().unwrap_or(0);
-    let differs = |why: &str| Err(format!("{} wants {wanted} from {start} on, {why}: {status}", set.key));
+    let differs = |error: &str| Err(format!("{} wants {wanted} from {start} on, {error}: {status}", set.key));
     let is = |member: &str| status[member].as_u64().unwrap_or(0);
     let current = status["observedGeneration"] == value["metadata"]["generation"] && set.facet.deleting.is_none();
     if !current || !["replicas", "readyReplicas", "availableReplicas"].iter().all(|member| is(member) == wanted) {
-        return differs("it says otherwise");
+        return differs("but its status differs");
     }
     let rolls = spec["updateStrategy"]["type"] != "OnDelete";
     let partition = spec["updateStrategy"]["rollingUpdate"]["partition"].as_u64().unwrap_or(0);
     if rolls && partition == 0 && status["currentRevision"] != status["updateRevision"] {
-        return differs("and its rolling update has not ended");
+        return differs("but its rolling update is not complete");
     }
     for ordinal in start..start + wanted {
         let name = format!("{}-{ordinal}", set.key.name);

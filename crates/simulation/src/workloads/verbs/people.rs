@@ -1,6 +1,6 @@
 //! The clients of `verbs` that may change ConfigMaps of one namespace and nothing else: what they may, and what they try.
 use super::place::{self, ACCOUNT, BESIDE, MAPS, SCALED, USER, asked, body, map, updater};
-use crate::harness::api_client::{Asked, MASTER};
+use crate::harness::api_client::{ApiRequest, DEFAULT_USER};
 use crate::workloads::worker::Worker;
 use serde_json::{Value, json};
 
@@ -15,9 +15,9 @@ pub(super) async fn token(worker: &mut Worker) {
         _ => return,
     };
     let one = change(worker, MAPS);
-    worker.send(Asked { token: token.clone(), ..one }).await;
+    worker.send(ApiRequest { token: token.clone(), ..one }).await;
     let other = forbidden(worker);
-    worker.send(Asked { token, ..other }).await;
+    worker.send(ApiRequest { token, ..other }).await;
 }
 
 /// What the user may, as they are or in whose name somebody asks who may everything.
@@ -34,15 +34,15 @@ pub(super) async fn beyond(worker: &mut Worker) {
     worker.send(asked).await;
 }
 
-fn disguised(worker: &mut Worker, asked: Asked) -> Asked {
+fn disguised(worker: &mut Worker, asked: ApiRequest) -> ApiRequest {
     if asked.acts_as.is_empty() && worker.random.chance(400) {
-        return Asked { acts_as: USER.into(), ..asked };
+        return ApiRequest { acts_as: USER.into(), ..asked };
     }
-    Asked { user: USER.into(), ..asked }
+    ApiRequest { user: USER.into(), ..asked }
 }
 
 /// A write or a read of ConfigMaps there.
-fn change(worker: &mut Worker, maps: &str) -> Asked {
+fn change(worker: &mut Worker, maps: &str) -> ApiRequest {
     let (who, name) = (updater(worker), map(worker));
     let body = body(worker, who, json!({"name": name}));
     let (one, by) = (format!("{maps}/{name}"), format!("?fieldManager={who}"));
@@ -54,11 +54,11 @@ fn change(worker: &mut Worker, maps: &str) -> Asked {
         4 => ("GET", one, Value::Null, "json"),
         _ => ("GET", maps.to_owned(), Value::Null, "json"),
     };
-    Asked { content_type: format!("application/{kind}"), ..asked(worker, method, &path, body) }
+    ApiRequest { content_type: format!("application/{kind}"), ..asked(worker, method, &path, body) }
 }
 
 /// The same elsewhere; other kinds; more rights; another's name.
-fn forbidden(worker: &mut Worker) -> Asked {
+fn forbidden(worker: &mut Worker) -> ApiRequest {
     let rbac = "/apis/rbac.authorization.k8s.io/v1";
     let subjects = json!([{"kind": "User", "name": USER, "apiGroup": "rbac.authorization.k8s.io"}]);
     let reference = json!({"kind": "ClusterRole", "name": "cluster-admin", "apiGroup": "rbac.authorization.k8s.io"});
@@ -72,7 +72,7 @@ fn forbidden(worker: &mut Worker) -> Asked {
         3 => {
             let asked = change(worker, MAPS);
             // Who may not act in another's name gets nothing, not even what is theirs.
-            return Asked { acts_as: MASTER.into(), user: USER.into(), ..asked };
+            return ApiRequest { acts_as: DEFAULT_USER.into(), user: USER.into(), ..asked };
         }
         4 => ("POST", "/api/v1/namespaces/verbs/secrets".into(), named("Secret")),
         5 => ("POST", "/api/v1/namespaces".into(), named("Namespace")),

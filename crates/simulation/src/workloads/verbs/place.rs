@@ -1,6 +1,6 @@
 //! Where the clients of `verbs` work, how what they write is marked, and how it all is founded.
-use crate::evidence::api_calls::{Named, named};
-use crate::harness::api_client::Asked;
+use crate::evidence::api_calls::{PathTarget, parse_path};
+use crate::harness::api_client::ApiRequest;
 use crate::workloads::worker::Worker;
 use serde_json::{Value, json};
 
@@ -53,11 +53,18 @@ pub(super) fn body(worker: &mut Worker, who: &str, meta: Value) -> Value {
 }
 
 /// A request whose answer is JSON or protobuf, as it falls; lists are JSON, which is what can be read here.
-pub(super) fn asked(worker: &mut Worker, method: &str, path: &str, body: Value) -> Asked {
+pub(super) fn asked(worker: &mut Worker, method: &str, path: &str, body: Value) -> ApiRequest {
     let accept = *worker.random.pick(&["", "application/json", "application/vnd.kubernetes.protobuf"]);
-    let accept = if matches!(named(path), Named::All { .. }) && method != "POST" { "" } else { accept };
+    let accept = if matches!(parse_path(path), PathTarget::All { .. }) && method != "POST" { "" } else { accept };
     let content_type = "application/json".into();
-    Asked { method: method.into(), path: path.into(), content_type, accept: accept.into(), body, ..Asked::default() }
+    ApiRequest {
+        method: method.into(),
+        path: path.into(),
+        content_type,
+        accept: accept.into(),
+        body,
+        ..ApiRequest::default()
+    }
 }
 
 /// Makes what all the others need. What is there stays.

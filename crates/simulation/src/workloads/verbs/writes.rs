@@ -1,6 +1,6 @@
 //! What the clients of `verbs` write, and what they only try.
 use super::place::{self, DRY, MAPS, SCALED, SERVICE, applier, asked, body, data, map, updater};
-use crate::harness::api_client::Asked;
+use crate::harness::api_client::ApiRequest;
 use crate::workloads::worker::Worker;
 use serde_json::{Value, json};
 
@@ -72,7 +72,7 @@ pub(super) async fn patch(worker: &mut Worker) {
         }
     };
     let path = format!("{MAPS}/{name}?fieldManager={who}");
-    let asked = Asked { content_type: format!("application/{kind}"), ..asked(worker, "PATCH", &path, body) };
+    let asked = ApiRequest { content_type: format!("application/{kind}"), ..asked(worker, "PATCH", &path, body) };
     worker.send(asked).await;
 }
 
@@ -84,7 +84,8 @@ pub(super) async fn apply(worker: &mut Worker) {
         body["metadata"] = json!({"name": name});
     }
     let path = format!("{MAPS}/{name}?fieldManager={who}&force={force}");
-    let asked = Asked { content_type: "application/apply-patch+yaml".into(), ..asked(worker, "PATCH", &path, body) };
+    let asked =
+        ApiRequest { content_type: "application/apply-patch+yaml".into(), ..asked(worker, "PATCH", &path, body) };
     if matches!(worker.send(asked).await, Some((404, _))) {
         place::found(worker).await;
     }
@@ -130,7 +131,7 @@ pub(super) async fn dry(worker: &mut Worker) {
     let body = if method == "DELETE" { Value::Null } else { body };
     let audit_id = format!("{DRY}-{}-{}", worker.number, worker.random.below(1_000_000));
     let asked = asked(worker, method, &path, body);
-    let asked = Asked { content_type: format!("application/{kind}"), audit_id, ..asked };
+    let asked = ApiRequest { content_type: format!("application/{kind}"), audit_id, ..asked };
     worker.send(asked).await;
 }
 

@@ -1,13 +1,13 @@
-//! No task of a simulated process touches the machine that the simulator runs on: no clock, random number, thread, file, socket or
-//! environment. These functions stand before libc's, for the symbols of an executable come first, and tell on whoever calls them from
-//! within a task, with a backtrace. What goes round libc (a raw system call) is seen by the traces that must be equal.
+//! No simulated task uses the host's clock, random numbers, threads, files, sockets or environment. The functions here
+//! override those of libc, and record a backtrace when a task calls them. Raw system calls bypass them; the comparison
+//! of traces covers those.
 #![allow(unsafe_code)]
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "it calls what is forbidden, to see that it is told on"
+    reason = "the test calls forbidden functions to check that they are detected"
 )]
-use simulation::whole::{Scenario, SessionKind, Size, in_fresh_thread};
+use simulation::{Scenario, SessionKind, Size, in_fresh_thread};
 use std::backtrace::Backtrace;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -18,21 +18,21 @@ unsafe extern "C" {
     fn dlsym(handle: *mut c_void, name: *const c_char) -> *mut c_void;
 }
 
-/// The function of this name that comes after ours: libc's.
+/// `RTLD_NEXT`: finds libc's function of the same name.
 const NEXT: *mut c_void = -1_isize as *mut c_void;
 
 thread_local! {
     static WITHIN: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Who called what, by the backtrace.
+/// The name of the called function, by backtrace.
 static LEAKS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
 fn note(what: &CStr) {
     if !WITHIN.get() {
         return;
     }
-    // What telling it calls is ours.
+    // Capturing the backtrace calls libc too.
     WITHIN.set(false);
     let trace = Backtrace::force_capture().to_string();
     let what = what.to_string_lossy().into_owned();
@@ -40,17 +40,17 @@ fn note(what: &CStr) {
     WITHIN.set(true);
 }
 
-/// Tells on the caller, then does what libc does.
+/// Defines functions that record the call and forward it to libc.
 macro_rules! guarded {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty = $text:literal;)*) => {$(
-        /// libc's, behind a guard.
+        /// Records the call and forwards it to libc.
         ///
         /// # Safety
-        /// As libc's.
+        /// The same as for libc's function.
         #[unsafe(no_mangle)]
         pub unsafe extern "C" fn $name($($argument: $kind),*) -> $result {
             note($text);
-            // SAFETY: libc has a function of this name and these types, and it is asked for what we were asked for.
+            // SAFETY: libc has a function with this name and signature, and the arguments are passed unchanged.
             unsafe {
                 let next = dlsym(NEXT, $text.as_ptr());
                 let next: unsafe extern "C" fn($($kind),*) -> $result = std::mem::transmute(next);
@@ -74,7 +74,7 @@ guarded! {
     getenv(name: *const c_char) -> *mut c_char = c"getenv";
 }
 
-/// The leaks so far, taken away.
+/// Removes and returns the recorded calls.
 fn leaks() -> Vec<String> {
     let found = std::mem::take(&mut *LEAKS.lock().unwrap_or_else(PoisonError::into_inner));
     found.into_iter().map(|(trace, what)| format!("{what} is called from within a task:\n{trace}")).collect()
@@ -85,16 +85,16 @@ fn no_task_touches_the_machine() {
     simulation::world::poll_hook::watch(|within| WITHIN.set(within));
     for seed in 500..503 {
         let size = Size { members: 3, nodes: 2, span: 8_000 };
-        for carrier in [SessionKind::Twin, SessionKind::Quic] {
-            let scenario = Scenario { carrier, ..Scenario::draw(seed, size) };
-            let run = in_fresh_thread(&scenario, simulation::Keep::default());
+        for sessions in [SessionKind::Simulated, SessionKind::Quic] {
+            let scenario = Scenario { sessions, ..Scenario::draw(seed, size) };
+            let run = in_fresh_thread(&scenario, simulation::Capture::default());
             assert!(run.violations.is_empty(), "{:?}", run.violations);
         }
     }
     let found = leaks();
     assert!(found.is_empty(), "{} leaks:\n{}", found.len(), found.join("\n"));
 
-    // And the guard sees each kind of leak, wherever it comes from.
+    // The overrides detect each kind of call.
     let touches: [(&str, fn()); 5] = [
         ("clock_gettime", || _ = std::hint::black_box(std::time::Instant::now())),
         ("clock_gettime", || _ = std::hint::black_box(std::time::SystemTime::now())),
@@ -109,7 +109,7 @@ fn no_task_touches_the_machine() {
         let found = leaks();
         assert!(found.iter().any(|leak| leak.starts_with(name)), "{name} is not seen: {found:?}");
     }
-    // A map in the order of its hashes draws its keys once a thread.
+    // `HashMap` draws its random keys once per thread.
     let hashed = std::thread::spawn(|| {
         WITHIN.set(true);
         let map: std::collections::HashMap<u8, u8> = std::hint::black_box([(1, 2)].into());

@@ -1,40 +1,40 @@
-//! Whole clusters under storms: seeds that draw everything, every scenario file, every seed that once failed, and equal traces in two
+//! Clusters under faults: random scenarios, all scenario files, all regression seeds, and equal traces in two
 //! processes.
-use simulation::whole::run;
-use simulation::whole::{Options, Report, Scenario, ScenarioFile, Size, in_fresh_thread};
+use simulation::run;
+use simulation::{Options, Report, Scenario, ScenarioFile, Size, in_fresh_thread};
 use std::path::PathBuf;
 
 /// Seeds that are run in two processes.
 const TWICE: std::ops::Range<u64> = 1_000..1_050;
-/// No scenario file is run for longer here: milliseconds.
+/// The longest fault phase for a scenario file in this test, in milliseconds.
 const SPAN_MAX: u64 = 20_000;
 
-fn told(options: Options) -> Report {
+fn sweep(options: Options) -> Report {
     let report = run(&Options { threads: 2, ..options }, &|line| println!("{line}"));
-    println!("{report}\n{:?}", report.sometimes);
+    println!("{report}\n{:?}", report.coverage);
     report
 }
 
-/// The text files of a folder beside the crates.
+/// Reads the text files of a folder in the repository's `simulation` directory.
 fn files(folder: &str) -> Vec<(PathBuf, String)> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../simulation").join(folder);
     let found = std::fs::read_dir(&folder).expect("the folder is there");
-    let mut paths: Vec<PathBuf> = found.map(|entry| entry.expect("it can be read").path()).collect();
+    let mut paths: Vec<PathBuf> = found.map(|entry| entry.expect("the input is valid").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|ending| ending == "txt"));
     paths.sort();
     paths
         .into_iter()
         .map(|path| {
-            let text = std::fs::read_to_string(&path).expect("it can be read");
+            let text = std::fs::read_to_string(&path).expect("the input is valid");
             (path, text)
         })
         .collect()
 }
 
 #[test]
-fn whole_clusters_under_storms() {
+fn random_scenarios() {
     let report =
-        told(Options { seeds: 12, from_seed: 1, sheet: ScenarioFile::of(Size::default()), ..Options::default() });
+        sweep(Options { seeds: 12, from_seed: 1, settings: ScenarioFile::of(Size::default()), ..Options::default() });
     assert!(report.passed(), "{report}");
     assert!(report.faults > 20, "{report}");
 }
@@ -45,9 +45,9 @@ fn every_scenario_file() {
     assert!(scenarios.len() > 5, "{scenarios:?}");
     for (path, text) in scenarios {
         println!("{}", path.display());
-        let mut sheet = ScenarioFile::read(&text).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
-        sheet.size.span = sheet.size.span.min(SPAN_MAX);
-        let report = told(Options { seeds: 2, from_seed: 1, sheet, ..Options::default() });
+        let mut settings = ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        settings.size.span = settings.size.span.min(SPAN_MAX);
+        let report = sweep(Options { seeds: 2, from_seed: 1, settings, ..Options::default() });
         assert!(report.passed(), "{}: {report}", path.display());
     }
 }
@@ -60,19 +60,19 @@ fn every_seed_that_once_failed() {
         println!("{}", path.display());
         let seed = text.strip_prefix("# seed ").and_then(|rest| rest.split(':').next()?.parse().ok());
         let from_seed = seed.unwrap_or_else(|| panic!("{} does not begin with `# seed N:`", path.display()));
-        let sheet = ScenarioFile::read(&text).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
-        let report = told(Options { seeds: 1, from_seed, sheet, ..Options::default() });
+        let settings = ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let report = sweep(Options { seeds: 1, from_seed, settings, ..Options::default() });
         assert!(report.passed(), "{}: {report}", path.display());
     }
 }
 
-/// Not a test of its own: what the one below starts in processes of their own.
+/// The child process of the next test.
 #[test]
 #[ignore = "started by the test below"]
 fn prints_traces() {
     let size = Size { members: 3, nodes: 1, span: 3_000 };
     for seed in TWICE {
-        let run = in_fresh_thread(&Scenario::draw(seed, size), simulation::Keep::default());
+        let run = in_fresh_thread(&Scenario::draw(seed, size), simulation::Capture::default());
         println!("\nseed={seed} trace={:016x} steps={}", run.trace.digest(), run.steps);
     }
 }
@@ -82,7 +82,7 @@ fn fifty_seeds_give_the_same_traces_in_two_processes() {
     let this = std::env::current_exe().expect("a test has a path");
     let start = || {
         let mut command = std::process::Command::new(&this);
-        command.args(["--exact", "whole::prints_traces", "--ignored", "--nocapture"]);
+        command.args(["--exact", "clusters::prints_traces", "--ignored", "--nocapture"]);
         command.stdout(std::process::Stdio::piped()).spawn().expect("it runs")
     };
     let both = [start(), start()].map(|child| {

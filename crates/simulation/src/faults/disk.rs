@@ -1,0 +1,147 @@
+//! Faults of a member's disk: it stalls, fills up, or corrupts data.
+use super::fault::{Fault, FaultTarget, MEMBERS_MIN, PlannedFault, Process, draw_member, draw_number};
+use crate::world::trace::Node;
+
+const FREE_BYTES_MAX: u64 = 100_000;
+const BITS_MAX: u64 = 8;
+
+pub(super) const STALL: Fault = Fault {
+    name: "stall",
+    description: "a member's writes and syncs block",
+    rate: 400,
+    lasts: (50, 25_000),
+    amount_max: 0,
+    sets_state: true,
+    draw: draw_member,
+    begin: |cluster, step| {
+        let until = cluster.world().time() + step.lasts * 1_000_000;
+        step.nodes().filter_map(|node| cluster.device(node)).for_each(|device| device.stall(until));
+    },
+    undo: |_, _| {},
+};
+
+/// The write that does not fit is cut short. A member that stopped serving is restarted at the end.
+pub(super) const FILL: Fault = Fault {
+    name: "fill",
+    description: "a member's disk is full after AMOUNT more bytes",
+    rate: 300,
+    lasts: (500, 25_000),
+    amount_max: FREE_BYTES_MAX,
+    sets_state: true,
+    draw: |random, size| {
+        Some((vec![Process::Member(draw_number(random, size.members))], random.between(1, FREE_BYTES_MAX)))
+    },
+    begin: |cluster, step| {
+        let free_bytes = usize::try_from(step.amount).unwrap_or(usize::MAX);
+        step.nodes().filter_map(|node| cluster.device(node)).for_each(|device| device.set_room(Some(free_bytes)));
+    },
+    undo: |cluster, step| {
+        for node in step.nodes() {
+            if let Some(device) = cluster.device(node) {
+                device.set_room(None);
+            }
+            cluster.revive(node);
+        }
+    },
+};
+
+/// The restart at the end makes the member read its log. Damage that is never read stays on the disk.
+pub(super) const ROT: Fault = Fault {
+    name: "rot",
+    description: "AMOUNT bits flip on a member's disk; the member restarts, and is replaced if it finds damage (one member per run)",
+    rate: 100,
+    lasts: (50, 25_000),
+    amount_max: BITS_MAX,
+    sets_state: false,
+    draw: |random, size| {
+        let member = Process::Member(draw_number(random, size.members));
+        (size.members >= MEMBERS_MIN).then(|| (vec![member], random.between(1, BITS_MAX)))
+    },
+    begin: |cluster, step| {
+        for node in step.nodes().filter(|node| cluster.allow_corruption(*node)) {
+            let Some(device) = cluster.device(node) else { continue };
+            // `flip` returns false on an empty disk.
+            let _ = (0..step.amount).map(|_| device.flip()).filter(|turned| *turned).count();
+        }
+    },
+    undo: |cluster, step| {
+        for node in step.nodes().filter(|node| cluster.allow_corruption(*node)) {
+            cluster.down(node, false);
+            cluster.up(node);
+        }
+    },
+};
+
+/// The write overwrites other data and leaves zeros at its own position. Later writes reveal the gap. But a misdirected
+/// last write looks like a torn write, and recovery truncates it. No log of this kind can detect that, so the harness
+/// replaces such a member.
+pub(super) const MISDIRECT: Fault = Fault {
+    name: "misdirect",
+    description: "a disk write lands at a wrong position; the member restarts, and is replaced if it finds damage or truncates synced data (one member per run)",
+    rate: 100,
+    lasts: (50, 25_000),
+    amount_max: 0,
+    sets_state: false,
+    draw: |random, size| if size.members < MEMBERS_MIN { None } else { draw_member(random, size) },
+    begin: |cluster, step| {
+        let corruptible = step.nodes().filter(|node| cluster.allow_corruption(*node));
+        corruptible.filter_map(|node| cluster.device(node)).for_each(|device| device.stray(true));
+    },
+    undo: |cluster, step| {
+        for node in step.nodes().filter(|node| cluster.allow_corruption(*node)) {
+            if let Some(device) = cluster.device(node) {
+                device.stray(false);
+            }
+            cluster.down(node, false);
+            cluster.up(node);
+        }
+    },
+};
+
+/// The member loses votes and entries that it acknowledged, possibly without noticing. Raft's guarantees do not hold
+/// for such a member, so an operator must replace it.
+pub(super) const LIE: Fault = Fault {
+    name: "lie",
+    description: "a member's disk ignores syncs; at the end it loses power and the member is replaced (one member per run)",
+    rate: 100,
+    lasts: (50, 25_000),
+    amount_max: 0,
+    sets_state: false,
+    draw: |random, size| if size.members < MEMBERS_MIN { None } else { draw_member(random, size) },
+    begin: ignore_syncs,
+    undo: |cluster, step| {
+        for node in lying_disks(cluster, step) {
+            cluster.lose(node);
+            cluster.replace(node);
+        }
+    },
+};
+
+/// Like `lie`, but the member restarts from the remaining data. No seed draws this fault, because it loses acknowledged
+/// writes. `tests/disks.rs` shows that the invariants detect the loss.
+pub const TRUSTED_LIE: Fault = Fault {
+    name: "trusted-lie",
+    description: "like `lie`, but the member restarts from the remaining data",
+    rate: 0,
+    begin: ignore_syncs,
+    undo: |cluster, step| {
+        for node in lying_disks(cluster, step) {
+            cluster.down(node, true);
+            if let Some(device) = cluster.device(node) {
+                device.forgive();
+            }
+            cluster.up(node);
+        }
+    },
+    ..LIE
+};
+
+fn ignore_syncs(cluster: &dyn FaultTarget, step: &PlannedFault) {
+    let corruptible = step.nodes().filter(|node| cluster.allow_corruption(*node));
+    corruptible.filter_map(|node| cluster.device(node)).for_each(|device| device.lie(true));
+}
+
+/// The targets whose disks ignored syncs and that are not yet replaced.
+fn lying_disks(cluster: &dyn FaultTarget, step: &PlannedFault) -> Vec<Node> {
+    step.nodes().filter(|node| cluster.allow_corruption(*node)).collect()
+}

@@ -1,0 +1,60 @@
+//! Faults of a node's machine: reboot, reinstallation, and failing volumes or pod network.
+use super::fault::{Fault, draw_agent};
+
+pub(super) const REBOOT: Fault = Fault {
+    name: "reboot",
+    description: "a node's machine loses power and restarts without running containers",
+    rate: 400,
+    lasts: (50, 25_000),
+    amount_max: 0,
+    sets_state: false,
+    draw: draw_agent,
+    begin: |cluster, step| {
+        for node in step.nodes() {
+            cluster.down(node, false);
+            cluster.reboot(node);
+        }
+    },
+    undo: |cluster, step| step.nodes().for_each(|node| cluster.up(node)),
+};
+
+pub(super) const REINSTALL: Fault = Fault {
+    name: "reinstall",
+    description: "a node's machine is replaced by an empty one with the same name",
+    rate: 200,
+    lasts: (500, 25_000),
+    amount_max: 0,
+    sets_state: false,
+    draw: draw_agent,
+    begin: |cluster, step| {
+        for node in step.nodes() {
+            cluster.down(node, true);
+            cluster.reinstall(node);
+        }
+    },
+    undo: |cluster, step| step.nodes().for_each(|node| cluster.up(node)),
+};
+
+pub(super) const NO_VOLUMES: Fault = Fault {
+    name: "no-volumes",
+    description: "a node cannot set up or remove volumes",
+    rate: 200,
+    lasts: (500, 25_000),
+    amount_max: 0,
+    sets_state: true,
+    draw: draw_agent,
+    begin: |cluster, step| step.nodes().for_each(|node| cluster.break_volumes(node, true)),
+    undo: |cluster, step| step.nodes().for_each(|node| cluster.break_volumes(node, false)),
+};
+
+pub(super) const NO_POD_NETWORK: Fault = Fault {
+    name: "no-pod-network",
+    description: "a node cannot attach pods to the pod network",
+    rate: 200,
+    lasts: (500, 25_000),
+    amount_max: 0,
+    sets_state: true,
+    draw: draw_agent,
+    begin: |cluster, step| step.nodes().for_each(|node| cluster.break_network(node, true)),
+    undo: |cluster, step| step.nodes().for_each(|node| cluster.break_network(node, false)),
+};

@@ -1,0 +1,162 @@
+//! Applies faults to the processes, disks, machines and network of the harness.
+use super::addresses::{LOG_WATCHERS, MACHINES, WATCH_SELECTORS, WATCHERS};
+use super::{Harness, RunningProcess};
+use crate::adapters::disk::Device;
+use crate::adapters::network::Network;
+use crate::evidence::Transition;
+use crate::faults::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
+use crate::world::World;
+use crate::world::trace::Node;
+use consensus::Health;
+
+impl FaultTarget for Harness {
+    fn world(&self) -> &World {
+        &self.world
+    }
+
+    fn network(&self) -> &Network {
+        &self.network
+    }
+
+    fn members(&self) -> Vec<Node> {
+        self.devices.keys().copied().filter(|node| self.is_in_use(*node)).collect()
+    }
+
+    fn lose(&self, member: Node) {
+        {
+            let mut inner = self.lock();
+            // Only one member may lose data in a run.
+            if inner.lost.is_some() || inner.corruptible.is_some_and(|corruptible| corruptible != member) {
+                return;
+            }
+            inner.lost = Some((member, false));
+        }
+        self.kill(member, true);
+    }
+
+    fn replace(&self, member: Node) {
+        let replaced = {
+            let mut inner = self.lock();
+            let now = inner.lost == Some((member, false));
+            inner.lost = if now { Some((member, true)) } else { inner.lost };
+            now
+        };
+        if replaced {
+            self.start(Node(member.0 + REPLACEMENT_OFFSET));
+        }
+    }
+
+    fn allow_corruption(&self, member: Node) -> bool {
+        let mut inner = self.lock();
+        let may = inner.lost.is_none() && self.scenario.size.members >= MEMBERS_MIN;
+        may && *inner.corruptible.get_or_insert(member) == member
+    }
+
+    fn down(&self, node: Node, power: bool) {
+        *self.lock().down.entry(node).or_insert(0) += 1;
+        self.kill(node, power);
+    }
+
+    fn up(&self, node: Node) {
+        if let Some(count) = self.lock().down.get_mut(&node) {
+            *count = count.saturating_sub(1);
+        }
+        self.start(node);
+    }
+
+    fn start(&self, node: Node) {
+        if self.devices.contains_key(&node) && !self.is_in_use(node) {
+            return;
+        }
+        let life = self.world.life(node);
+        {
+            let mut inner = self.lock();
+            let runs = inner.running.get(&node).is_some_and(|running| running.life == life);
+            if runs || inner.down.get(&node).is_some_and(|count| *count > 0) {
+                return;
+            }
+            inner.failed.remove(&node);
+            inner.running.insert(node, RunningProcess { life, member: None });
+        }
+        self.record_event(node, Transition::Up);
+        let harness = self.clone();
+        if self.devices.contains_key(&node) {
+            self.world.spawn_on(node, "boot", async move { harness.start_member(node, life).await });
+        } else {
+            self.world.spawn_on(node, "agent", async move { harness.run_agent(node).await });
+        }
+    }
+
+    fn device(&self, node: Node) -> Option<&Device> {
+        self.devices.get(&node)
+    }
+
+    fn reboot(&self, agent: Node) {
+        if let Some(host) = self.hosts.get(&agent) {
+            host.machine.reboot();
+        }
+    }
+
+    fn migrate(&self, agent: Node) {
+        self.quic.sockets.migrate(agent);
+    }
+
+    fn delay(&self, times: u64) {
+        self.network.set_mean(self.scenario.network_micros * 1_000 * times);
+    }
+
+    fn jump(&self, node: Node, millis: i64) {
+        let machine = (node.0 > AGENTS).then(|| Node(node.0 - AGENTS + MACHINES));
+        for node in [Some(node), machine].into_iter().flatten() {
+            self.world.set_clock(node, |clock| clock.wall_offset_millis += millis);
+        }
+    }
+
+    fn reinstall(&self, agent: Node) {
+        if let Some(host) = self.hosts.get(&agent) {
+            host.machine.reinstall();
+            host.network.reinstall();
+            host.services.reinstall();
+            host.routes.reinstall();
+            host.names.reinstall();
+            host.volumes.reinstall();
+        }
+    }
+
+    fn break_volumes(&self, agent: Node, broken: bool) {
+        if let Some(host) = self.hosts.get(&agent) {
+            host.volumes.set_broken(broken);
+        }
+    }
+
+    fn break_network(&self, agent: Node, broken: bool) {
+        if let Some(host) = self.hosts.get(&agent) {
+            host.network.set_broken(broken);
+        }
+    }
+
+    fn die_after(&self, node: Node, polls: u64) {
+        let harness = self.clone();
+        self.world.light(node, polls, move || harness.kill(node, false));
+    }
+
+    fn watchers(&self) -> Vec<Node> {
+        (WATCHERS + 1..).map(Node).take(WATCH_SELECTORS.len()).chain(LOG_WATCHERS).collect()
+    }
+
+    fn change_links(&self, between: &dyn Fn(Node, Node) -> bool, change: fn(&Network, Node, Node)) {
+        let all: Vec<Node> = self.devices.keys().chain(self.hosts.keys()).copied().collect();
+        for one in &all {
+            for other in all.iter().filter(|other| *other != one && between(*one, **other)) {
+                change(&self.network, *one, *other);
+            }
+        }
+    }
+
+    fn revive(&self, node: Node) {
+        if self.member(node).is_some_and(|member| member.status().health != Health::Healthy) {
+            self.kill(node, false);
+        }
+        self.start(node);
+    }
+}
