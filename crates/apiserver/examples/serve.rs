@@ -5,7 +5,7 @@ mod serve;
 
 #[tokio::main]
 async fn main() {
-    let https = serve::https(serve::alone().await).await;
+    let https = serve::https(serve::standalone().await).await;
     println!("{}", https.kubeconfig.display());
     std::future::pending::<()>().await;
 }

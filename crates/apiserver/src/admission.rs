@@ -44,7 +44,7 @@ const ORDER: &[&Plugin] = &[
 
 /// Builds the `AdmissionRequest` of one write, for the plug-ins and for the kind's strategy.
 pub struct AdmissionChain<'a> {
-    pub call: &'a ResourceRequest,
+    pub request: &'a ResourceRequest,
     pub view: &'a View,
     pub operation: Operation,
     pub dry_run: bool,
@@ -55,9 +55,9 @@ pub struct AdmissionChain<'a> {
 impl<'a> AdmissionChain<'a> {
     /// The chain for an update of `old`, or for a create if there is none.
     #[must_use]
-    pub fn new(call: &'a ResourceRequest, view: &'a View, dry_run: bool, old: Option<&'a Value>) -> Self {
+    pub fn new(request: &'a ResourceRequest, view: &'a View, dry_run: bool, old: Option<&'a Value>) -> Self {
         let operation = if old.is_some() { Operation::Update } else { Operation::Create };
-        Self { call, view, operation, dry_run, old }
+        Self { request, view, operation, dry_run, old }
     }
 
     /// Runs the mutating pass.
@@ -85,23 +85,23 @@ impl<'a> AdmissionChain<'a> {
     }
 
     fn name<'b>(&'b self, object: &'b Value) -> &'b str {
-        let in_url = self.call.target.name.as_str();
+        let in_url = self.request.target.name.as_str();
         if in_url.is_empty() { metadata::text(object, "name") } else { in_url }
     }
 
     fn with_request<T>(&self, name: &str, step: impl FnOnce(&AdmissionRequest<'_>) -> T) -> T {
-        let call = self.call;
+        let request = self.request;
         let authorize = |attributes: &AuthorizationAttributes<'_>| {
-            authorization::authorize_at(&call.room, self.view, &call.user, attributes).is_ok()
+            authorization::authorize_at(&request.state, self.view, &request.user, attributes).is_ok()
         };
         step(&AdmissionRequest {
             operation: self.operation,
-            kind: &call.kind,
-            subresource: &call.target.subresource,
-            namespace: &call.target.namespace,
+            kind: &request.kind,
+            subresource: &request.target.subresource,
+            namespace: &request.target.namespace,
             name,
-            user: &call.user,
-            from_loopback: call.request.from.is_some_and(|from| from.to_canonical().is_loopback()),
+            user: &request.user,
+            from_loopback: request.http.from.is_some_and(|from| from.to_canonical().is_loopback()),
             now: Millis(rt::wall()),
             dry_run: self.dry_run,
             old: self.old,

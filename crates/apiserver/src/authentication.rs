@@ -30,16 +30,20 @@ use union::TokenAuthenticators;
 ///
 /// # Errors
 /// 400 for an unreadable credential header, 401 for missing or invalid credentials.
-pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> Result<UserInfo, Status> {
+pub async fn authenticate(
+    authenticators: &TokenAuthenticators,
+    request: &Request,
+    path: &str,
+) -> Result<UserInfo, Status> {
     for name in [AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL] {
         request.credentials(&name)?;
     }
     if let Some(user) = &request.user {
         return Ok(user.clone());
     }
-    match by_token(chain, &request.headers).await? {
+    match authenticate_token(authenticators, &request.headers).await? {
         Some(user) => Ok(user),
-        None if authorization::anonymous(path) => Ok(UserInfo::anonymous()),
+        None if authorization::allows_anonymous(path) => Ok(UserInfo::anonymous()),
         None => Err(unauthorized()),
     }
 }
@@ -48,14 +52,17 @@ pub async fn who(chain: &TokenAuthenticators, request: &Request, path: &str) -> 
 ///
 /// # Errors
 /// 401 for an invalid token.
-pub async fn by_token(chain: &TokenAuthenticators, headers: &HeaderMap) -> Result<Option<UserInfo>, Status> {
+pub async fn authenticate_token(
+    authenticators: &TokenAuthenticators,
+    headers: &HeaderMap,
+) -> Result<Option<UserInfo>, Status> {
     let Some(token) = bearer::token(headers) else { return Ok(None) };
-    match chain.known(&token, &[]).await {
-        Ok(Some(known)) => Ok(Some(known.user)),
+    match authenticators.authenticate(&token, &[]).await {
+        Ok(Some(info)) => Ok(Some(info.user)),
         Ok(None) => Err(unauthorized()),
-        Err(why) => {
+        Err(error) => {
             // The reason could leak information, so the client does not get it.
-            tracing::debug!(why, "rejected a bearer token");
+            tracing::debug!(error, "rejected a bearer token");
             Err(unauthorized())
         }
     }

@@ -18,12 +18,12 @@ const HEALTH_PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 
 /// Whether an unauthenticated client may request `path`. The request is then authorized as `system:unauthenticated`.
 #[must_use]
-pub fn anonymous(path: &str) -> bool {
-    health(path) || path.trim_end_matches('/') == "/version"
+pub fn allows_anonymous(path: &str) -> bool {
+    is_health_check(path) || path.trim_end_matches('/') == "/version"
 }
 
 #[must_use]
-pub fn health(path: &str) -> bool {
+pub fn is_health_check(path: &str) -> bool {
     let under = |top: &&str| path.strip_prefix(*top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     HEALTH_PATHS.iter().any(|top| under(top))
 }
@@ -33,11 +33,11 @@ pub fn health(path: &str) -> bool {
 /// # Errors
 /// Kubernetes' 403, or 503 if a denial cannot be confirmed.
 pub async fn authorize(
-    room: &ServerState,
+    state: &ServerState,
     user: &UserInfo,
-    attempt: &AuthorizationAttributes<'_>,
+    attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<str>, Status> {
-    answer(room, user, attempt).await?.map_err(|why| refusal(user, attempt, &why))
+    evaluate(state, user, attributes).await?.map_err(|reason| forbidden(user, attributes, &reason))
 }
 
 /// Returns the reason for allowing or denying. A follower confirms a denial with a linearizable read, because its view
@@ -45,16 +45,16 @@ pub async fn authorize(
 ///
 /// # Errors
 /// 503 if that read fails.
-pub async fn answer(
-    room: &ServerState,
+pub async fn evaluate(
+    state: &ServerState,
     user: &UserInfo,
-    attempt: &AuthorizationAttributes<'_>,
+    attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Result<Arc<str>, String>, Status> {
-    let own = authorize_at(room, &room.member().view(), user, attempt);
-    if own.is_ok() || room.member().leading().is_some() {
+    let own = authorize_at(state, &state.member().view(), user, attributes);
+    if own.is_ok() || state.member().leading().is_some() {
         return Ok(own);
     }
-    Ok(authorize_at(room, &*consistency::newest(room).await?, user, attempt))
+    Ok(authorize_at(state, &*consistency::newest(state).await?, user, attributes))
 }
 
 /// Runs the authorizers on `view`.
@@ -62,52 +62,53 @@ pub async fn answer(
 /// # Errors
 /// The reason for the denial; may be empty.
 pub fn authorize_at(
-    room: &ServerState,
+    state: &ServerState,
     view: &View,
     user: &UserInfo,
-    attempt: &AuthorizationAttributes<'_>,
+    attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<str>, String> {
-    if user.in_group(MASTERS) || attempt.verb == "get" && health(attempt.path) {
+    if user.in_group(MASTERS) || attributes.verb == "get" && is_health_check(attributes.path) {
         return Ok("".into());
     }
-    let node = match node::decide(view, user, attempt) {
+    let node = match node::authorize(view, user, attributes) {
         Ok(true) => return Ok("".into()),
         Ok(false) => String::new(),
-        Err(why) => why,
+        Err(reason) => reason,
     };
-    room.policies.decide(view, user, attempt).map_err(|why| match (node.as_str(), why.as_str()) {
-        ("", _) => why,
+    state.rbac.authorize(view, user, attributes).map_err(|reason| match (node.as_str(), reason.as_str()) {
+        ("", _) => reason,
         (_, "") => node,
-        _ => format!("{node}\n{why}"),
+        _ => format!("{node}\n{reason}"),
     })
 }
 
 /// 403 with Kubernetes' message.
 #[must_use]
-pub fn refusal(user: &UserInfo, attempt: &AuthorizationAttributes<'_>, reason: &str) -> Status {
+pub fn forbidden(user: &UserInfo, attributes: &AuthorizationAttributes<'_>, reason: &str) -> Status {
     let more = if reason.is_empty() { String::new() } else { format!(": {reason}") };
-    if !attempt.path.is_empty() {
-        let message = format!("forbidden: User {:?} cannot {} path {:?}{more}", user.name, attempt.verb, attempt.path);
+    if !attributes.path.is_empty() {
+        let message =
+            format!("forbidden: User {:?} cannot {} path {:?}{more}", user.name, attributes.verb, attributes.path);
         return Status::new(403, "Forbidden", message).detailed();
     }
-    let mut resource = attempt.resource.to_owned();
-    if !attempt.subresource.is_empty() {
-        resource = format!("{resource}/{}", attempt.subresource);
+    let mut resource = attributes.resource.to_owned();
+    if !attributes.subresource.is_empty() {
+        resource = format!("{resource}/{}", attributes.subresource);
     }
-    let place = match attempt.namespace {
+    let scope = match attributes.namespace {
         "" => "at the cluster scope".to_owned(),
         namespace => format!("in the namespace {namespace:?}"),
     };
-    let why = format!(
-        "User {:?} cannot {} resource {resource:?} in API group {:?} {place}{more}",
-        user.name, attempt.verb, attempt.group
+    let detail = format!(
+        "User {:?} cannot {} resource {resource:?} in API group {:?} {scope}{more}",
+        user.name, attributes.verb, attributes.group
     );
-    let what = qualified(attempt.group, attempt.resource);
-    let subject = if attempt.name.is_empty() { what } else { format!("{what} {:?}", attempt.name) };
-    Status::new(403, "Forbidden", format!("{subject} is forbidden: {why}")).about(
-        attempt.group,
-        attempt.resource,
-        attempt.name,
+    let what = qualified(attributes.group, attributes.resource);
+    let subject = if attributes.name.is_empty() { what } else { format!("{what} {:?}", attributes.name) };
+    Status::new(403, "Forbidden", format!("{subject} is forbidden: {detail}")).about(
+        attributes.group,
+        attributes.resource,
+        attributes.name,
     )
 }
 
@@ -120,12 +121,17 @@ mod tests {
         let bob = UserInfo::new("bob", &[]);
         let list =
             AuthorizationAttributes { verb: "list", resource: "namespaces", ..AuthorizationAttributes::default() };
-        let status = refusal(&bob, &list, "");
+        let status = forbidden(&bob, &list, "");
         let want = "namespaces is forbidden: User \"bob\" cannot list resource \"namespaces\" in API group \"\" at the cluster scope";
         assert_eq!((status.code, status.message.as_str()), (403, want));
         let path = AuthorizationAttributes { verb: "get", path: "/metrics", ..AuthorizationAttributes::default() };
         let want = "forbidden: User \"bob\" cannot get path \"/metrics\": RBAC: x";
-        assert_eq!(refusal(&bob, &path, "RBAC: x").message, want);
-        assert!(anonymous("/livez/ping") && !anonymous("/livezz") && !anonymous("/api") && anonymous("/version/"));
+        assert_eq!(forbidden(&bob, &path, "RBAC: x").message, want);
+        assert!(
+            allows_anonymous("/livez/ping")
+                && !allows_anonymous("/livezz")
+                && !allows_anonymous("/api")
+                && allows_anonymous("/version/")
+        );
     }
 }

@@ -21,7 +21,7 @@ use store::view::View;
 /// # Errors
 /// If a write fails. An object that already exists is not an error.
 pub async fn bootstrap(server: &ApiServer, port: u16) -> Result<(), Status> {
-    access(server).await?;
+    ensure_default_policy(server).await?;
     for (path, object) in objects(port) {
         post(server, path, &object).await?;
     }
@@ -46,16 +46,16 @@ pub async fn publish_authority(server: &ApiServer, pem: &str) -> Result<(), Stat
 ///
 /// # Errors
 /// If the write fails; 409 after too many conflicts.
-pub async fn access(server: &ApiServer) -> Result<(), Status> {
-    let room = server.room();
+pub async fn ensure_default_policy(server: &ApiServer) -> Result<(), Status> {
+    let state = server.state();
     for _ in 0..WRITE_ATTEMPTS {
-        let view = consistency::for_write(room).await?;
-        let writes = lacking(&view)?;
+        let view = consistency::for_write(state).await?;
+        let writes = missing_policy_writes(&view)?;
         if writes.is_empty() {
             return Ok(());
         }
         let note = "roles, bindings and flow schemas that every cluster has";
-        if submit::as_cluster(room, view.revision(), note, writes).await?.is_ok() {
+        if submit::as_cluster(state, view.revision(), note, writes).await?.is_ok() {
             return Ok(());
         }
     }
@@ -77,7 +77,7 @@ pub fn has_administrators(view: &View) -> bool {
     view.get(CLUSTER_ROLE_BINDINGS, "", ADMINISTRATORS).is_some()
 }
 
-fn lacking(view: &View) -> Result<Vec<Write>, Status> {
+fn missing_policy_writes(view: &View) -> Result<Vec<Write>, Status> {
     let mut writes = Vec::new();
     let own = (CLUSTER_ROLE_BINDINGS, administrators());
     for (resource, expected) in bootstrap_policy::objects().iter().chain([&own]) {
@@ -90,13 +90,13 @@ fn lacking(view: &View) -> Result<Vec<Write>, Status> {
             }
         };
         let Some(value) = value else { continue };
-        let body = api::kinds::body(resource, &value).map_err(|why| Status::internal(why.to_string()))?;
+        let body = api::kinds::body(resource, &value).map_err(|error| Status::internal(error.to_string()))?;
         writes.push(Write { key, condition, change: Change::Put(body) });
     }
     for (resource, expected) in api::flow_control::objects() {
         let key = Key::new(resource, "", expected["metadata"]["name"].as_str().unwrap_or_default());
         if view.get_key(&key).is_none() {
-            let body = api::kinds::body(resource, expected).map_err(|why| Status::internal(why.to_string()))?;
+            let body = api::kinds::body(resource, expected).map_err(|error| Status::internal(error.to_string()))?;
             writes.push(Write { key, condition: Condition::Absent, change: Change::Put(body) });
         }
     }
@@ -112,11 +112,11 @@ async fn post(server: &ApiServer, path: &str, object: &Value) -> Result<(), Stat
     if response.code.is_success() || response.code.as_u16() == 409 {
         return Ok(());
     }
-    let told = match &response.content {
+    let message = match &response.content {
         Content::Whole(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         _ => String::new(),
     };
-    Err(Status::internal(format!("cluster bootstrap failed: POST {path}: {told}")))
+    Err(Status::internal(format!("cluster bootstrap failed: POST {path}: {message}")))
 }
 
 fn objects(port: u16) -> Vec<(&'static str, Value)> {

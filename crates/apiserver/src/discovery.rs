@@ -84,7 +84,7 @@ pub fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Val
     for kind in kinds.of(group, version) {
         let mut entry = json!({"name": &*kind.plural, "singularName": &*kind.singular, "namespaced": kind.namespaced,
             "kind": &*kind.kind, "verbs": texts(&kind.verbs)});
-        words(&mut entry, kind);
+        add_aliases(&mut entry, kind);
         if let Some(hash) = storage_hash(kinds, kind) {
             entry["storageVersionHash"] = hash.into();
         }
@@ -151,8 +151,8 @@ pub fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
 fn entry(kind: &Kind) -> Value {
     // For built-in kinds, Kubernetes omits the group and version if they equal the resource's.
     let response = |group: &str, version: &str, name: &str| {
-        let told = kind.custom() || (group, version) != (&*kind.group, &*kind.version);
-        let (group, version) = if told { (group, version) } else { ("", "") };
+        let explicit = kind.custom() || (group, version) != (&*kind.group, &*kind.version);
+        let (group, version) = if explicit { (group, version) } else { ("", "") };
         json!({"group": group, "version": version, "kind": name})
     };
     let subresources: Vec<Value> = kind
@@ -163,7 +163,7 @@ fn entry(kind: &Kind) -> Value {
     let mut entry = json!({"resource": &*kind.plural, "responseKind": response(&kind.group, &kind.version, &kind.kind),
         "scope": if kind.namespaced { "Namespaced" } else { "Cluster" }, "singularResource": &*kind.singular,
         "verbs": texts(&kind.verbs)});
-    words(&mut entry, kind);
+    add_aliases(&mut entry, kind);
     if !subresources.is_empty() {
         entry["subresources"] = subresources.into();
     }
@@ -175,7 +175,7 @@ fn verbs(sub: &Subresource) -> Vec<&str> {
     texts(&sub.verbs).into_iter().filter(|verb| !matches!(*verb, "head" | "options")).collect()
 }
 
-fn words(entry: &mut Value, kind: &Kind) {
+fn add_aliases(entry: &mut Value, kind: &Kind) {
     for (member, list) in [("shortNames", &kind.short_names), ("categories", &kind.categories)] {
         if !list.is_empty() {
             entry[member] = texts(list).into();

@@ -1,6 +1,7 @@
-//! Handlers of requests that do not read or write a plain object.
+//! The choice of a handler (`dispatch`), and the handlers other than those in `read`, `write` and `streams`.
 pub mod binding;
 pub mod component_status;
+pub mod dispatch;
 pub mod eviction;
 pub mod non_resource;
 pub mod operator;

@@ -5,10 +5,11 @@ pub mod request;
 pub mod websocket;
 
 use crate::authentication::x509;
-use crate::http::request::{Content, Duplex, Pieces, Request, Response};
+use crate::http::request::{Chunks, Content, Duplex, Request, Response};
 use crate::limits::{
-    BODY_READ_MAX, CONNECTIONS_MAX, GZIP_BYTES_MIN, HANDSHAKE_MAX, HEADER_BYTES_MAX, HEADER_READ_MAX, IDLE_MAX,
-    PASSED_OVER_BYTES_MAX, PASSED_OVER_MAX, SHUTDOWN_MAX, STRANGE_BYTES_MAX, STRANGE_MAX, STREAMS_MAX,
+    ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, BODY_READ_TIMEOUT, CONNECTIONS_MAX, DISCARD_BYTES_MAX,
+    DISCARD_TIMEOUT, GZIP_BYTES_MIN, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, HEADER_READ_TIMEOUT, IDLE_TIMEOUT,
+    SHUTDOWN_MAX, STREAMS_MAX,
 };
 use crate::server::ApiServer;
 use api::limits::REQUEST_BYTES_MAX;
@@ -41,7 +42,7 @@ use tokio_rustls::TlsAcceptor;
 
 /// The serving certificate, its key and the client CA, all PEM.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub struct ServerIdentity {
     /// The serving certificate, followed by any intermediates.
     pub chain: Vec<u8>,
     pub key: Vec<u8>,
@@ -61,10 +62,10 @@ pub enum HttpError {
 impl std::fmt::Display for HttpError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Listen(address, why) => {
-                write!(f, "cannot listen on {address}: {why}; is another server running there?")
+            Self::Listen(address, error) => {
+                write!(f, "cannot listen on {address}: {error}; is another server running there?")
             }
-            Self::Certificate(why) => write!(f, "the API server's certificates are not usable: {why}"),
+            Self::Certificate(error) => write!(f, "the API server's certificates are not usable: {error}"),
         }
     }
 }
@@ -85,11 +86,15 @@ impl Server {
     ///
     /// # Errors
     /// If the address is taken or the certificates are not usable.
-    pub fn start(address: SocketAddr, identity: &Identity, api: ApiServer) -> BoxFuture<'_, Result<Self, HttpError>> {
+    pub fn start(
+        address: SocketAddr,
+        identity: &ServerIdentity,
+        api: ApiServer,
+    ) -> BoxFuture<'_, Result<Self, HttpError>> {
         Box::pin(async move {
             let tls = Arc::new(ArcSwap::from_pointee(server_config(identity)?));
-            let listener = TcpListener::bind(address).await.map_err(|why| HttpError::Listen(address, why))?;
-            let address = listener.local_addr().map_err(|why| HttpError::Listen(address, why))?;
+            let listener = TcpListener::bind(address).await.map_err(|error| HttpError::Listen(address, error))?;
+            let address = listener.local_addr().map_err(|error| HttpError::Listen(address, error))?;
             let stop = Arc::new(Notify::new());
             let done = rt::spawn("apiserver accepts", accept(listener, tls.clone(), stop.clone(), api.clone()));
             Ok(Self { address, tls, stop, done, api })
@@ -106,7 +111,7 @@ impl Server {
     ///
     /// # Errors
     /// If they are invalid; the old ones remain in use.
-    pub fn replace_identity(&self, identity: &Identity) -> Result<(), HttpError> {
+    pub fn replace_identity(&self, identity: &ServerIdentity) -> Result<(), HttpError> {
         self.tls.store(Arc::new(server_config(identity)?));
         Ok(())
     }
@@ -120,37 +125,37 @@ impl Server {
     }
 }
 
-fn server_config(identity: &Identity) -> Result<ServerConfig, HttpError> {
-    let bad = |what: &str, why: &dyn std::fmt::Display| HttpError::Certificate(format!("{what}: {why}"));
+fn server_config(identity: &ServerIdentity) -> Result<ServerConfig, HttpError> {
+    let bad = |what: &str, error: &dyn std::fmt::Display| HttpError::Certificate(format!("{what}: {error}"));
     let certificates = |pem: &[u8], what: &str| {
         let list: Result<Vec<CertificateDer<'static>>, _> = CertificateDer::pem_slice_iter(pem).collect();
-        list.map_err(|why| bad(what, &why))
+        list.map_err(|error| bad(what, &error))
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
     for certificate in certificates(&identity.client_authority, "client authority")? {
-        roots.add(certificate).map_err(|why| bad("client authority", &why))?;
+        roots.add(certificate).map_err(|error| bad("client authority", &error))?;
     }
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
         .allow_unauthenticated()
         .build()
-        .map_err(|why| bad("client authority", &why))?;
-    let key = PrivateKeyDer::from_pem_slice(&identity.key).map_err(|why| bad("key", &why))?;
+        .map_err(|error| bad("client authority", &error))?;
+    let key = PrivateKeyDer::from_pem_slice(&identity.key).map_err(|error| bad("key", &error))?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|why| bad("TLS versions", &why))?
+        .map_err(|error| bad("TLS versions", &error))?
         .with_client_cert_verifier(verifier)
         .with_single_cert(certificates(&identity.chain, "chain")?, key)
-        .map_err(|why| bad("chain and key", &why))?;
+        .map_err(|error| bad("chain and key", &error))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)
 }
 
 /// Runs hyper's tasks on `rt`.
 #[derive(Clone)]
-struct Spawn;
+struct RtExecutor;
 
-impl<F> hyper::rt::Executor<F> for Spawn
+impl<F> hyper::rt::Executor<F> for RtExecutor
 where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
@@ -161,15 +166,15 @@ where
 }
 
 async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Arc<Notify>, api: ApiServer) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let next = async {
             // The semaphore is never closed.
-            let place = places.clone().acquire_owned().await.ok();
-            (listener.accept().await, place)
+            let permit = permits.clone().acquire_owned().await.ok();
+            (listener.accept().await, permit)
         };
         let stopped = std::pin::pin!(stop.notified());
-        let (accepted, place) = match futures::future::select(stopped, std::pin::pin!(next)).await {
+        let (accepted, permit) = match futures::future::select(stopped, std::pin::pin!(next)).await {
             futures::future::Either::Left(_) => break,
             futures::future::Either::Right((next, _)) => next,
         };
@@ -179,12 +184,12 @@ async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Ar
                 let api = api.clone();
                 drop(rt::spawn("apiserver connection", async move {
                     connection(socket, peer, acceptor, api).await;
-                    drop(place);
+                    drop(permit);
                 }));
             }
-            Err(why) => {
+            Err(error) => {
                 // Most likely out of file descriptors: pause so that some connections can close.
-                tracing::warn!(%why, "cannot accept a connection; retrying");
+                tracing::warn!(%error, "cannot accept a connection; retrying");
                 rt::sleep(std::time::Duration::from_millis(50)).await;
             }
         }
@@ -192,7 +197,7 @@ async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Ar
     // Refuse new connections instead of leaving them in the backlog.
     drop(listener);
     // Each connection holds a permit until it closes.
-    let all = places.acquire_many(u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX));
+    let all = permits.acquire_many(u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX));
     if rt::timeout(SHUTDOWN_MAX, all).await.is_none() {
         tracing::info!("requests were still running when the API server stopped");
     }
@@ -201,39 +206,39 @@ async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Ar
 async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, api: ApiServer) {
     // Nagle's algorithm would delay small responses. A failure here only costs latency.
     let _ = socket.set_nodelay(true);
-    let stream = match rt::timeout(HANDSHAKE_MAX, acceptor.accept(socket)).await {
+    let stream = match rt::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)).await {
         Some(Ok(stream)) => stream,
-        Some(Err(why)) => return tracing::debug!(%peer, %why, "TLS handshake failed"),
+        Some(Err(error)) => return tracing::debug!(%peer, %error, "TLS handshake failed"),
         None => return tracing::debug!(%peer, "TLS handshake timed out"),
     };
     let user = stream.get_ref().1.peer_certificates().and_then(|chain| x509::user(chain.first()?));
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
-        return exchange(Box::new(stream), peer, user, &api).await;
+        return serve_http(Box::new(stream), peer, user, &api).await;
     }
-    if let Err(why) = coalesce::run(stream, |stream| exchange(Box::new(stream), peer, user, &api)).await {
-        tracing::debug!(%peer, %why, "connection ended");
+    if let Err(error) = coalesce::run(stream, |stream| serve_http(Box::new(stream), peer, user, &api)).await {
+        tracing::debug!(%peer, %error, "connection ended");
     }
 }
 
 /// Serves one connection until the client closes it, the server stops, or it is idle for too long.
-async fn exchange(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<UserInfo>, api: &ApiServer) {
-    let used = Arc::new(Use::default());
-    let (server, counted) = (api.clone(), used.clone());
+async fn serve_http(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<UserInfo>, api: &ApiServer) {
+    let activity = Arc::new(ConnectionActivity::default());
+    let (server, counted) = (api.clone(), activity.clone());
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         let (api, user, open) = (server.clone(), user.clone(), counted.open());
         // hyper reserves memory for this future for the life of the connection or stream. A box is freed with the
         // response.
         Box::pin(async move {
-            let answer = serve(&api, user, peer, request).await;
-            Ok::<_, Infallible>(answer.map(|content| Outgoing { content, open }))
+            let response = serve(&api, user, peer, request).await;
+            Ok::<_, Infallible>(response.map(|content| TrackedBody { content, open }))
         })
     });
-    let mut builder = auto::Builder::new(Spawn);
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_MAX).max_buf_size(HEADER_BYTES_MAX);
+    let mut builder = auto::Builder::new(RtExecutor);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(HEADER_BYTES_MAX);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(STREAMS_MAX);
     builder.http2().max_header_list_size(u32::try_from(HEADER_BYTES_MAX).unwrap_or(u32::MAX));
     let mut serving = std::pin::pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    let (stopped, idle) = (std::pin::pin!(api.room().stopped()), std::pin::pin!(used.idle()));
+    let (stopped, idle) = (std::pin::pin!(api.state().stopped()), std::pin::pin!(activity.idle()));
     let mut done = match select(serving.as_mut(), select(stopped, idle)).await {
         Either::Left((done, _)) => Some(done),
         Either::Right(_) => None,
@@ -244,44 +249,44 @@ async fn exchange(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<UserIn
     // Finish open requests, but do not wait for an idle client to close the connection.
     while done.is_none() {
         done = rt::timeout(SHUTDOWN_MAX, serving.as_mut()).await;
-        if done.is_none() && used.now() == 0 {
+        if done.is_none() && activity.open_requests() == 0 {
             return tracing::debug!(%peer, "an idle connection was closed");
         }
     }
-    if let Some(Err(why)) = done {
-        tracing::debug!(%peer, %why, "connection ended");
+    if let Some(Err(error)) = done {
+        tracing::debug!(%peer, %error, "connection ended");
     }
 }
 
 /// Counts a connection's total and open requests.
 #[derive(Default)]
-struct Use {
-    asked: AtomicU64,
+struct ConnectionActivity {
+    requests: AtomicU64,
     open: Arc<()>,
 }
 
-impl Use {
+impl ConnectionActivity {
     /// Counts a request, which is open until the result is dropped.
     fn open(&self) -> Arc<()> {
-        self.asked.fetch_add(1, Ordering::Relaxed);
+        self.requests.fetch_add(1, Ordering::Relaxed);
         self.open.clone()
     }
 
     /// How many requests are open.
-    fn now(&self) -> usize {
+    fn open_requests(&self) -> usize {
         Arc::strong_count(&self.open) - 1
     }
 
     /// Returns when the connection has been idle for too long. The timeout is shorter before the first request.
     async fn idle(&self) {
-        let mut patience = HEADER_READ_MAX;
+        let mut timeout = HEADER_READ_TIMEOUT;
         loop {
-            let before = self.asked.load(Ordering::Relaxed);
-            rt::sleep(patience).await;
-            if self.now() == 0 && self.asked.load(Ordering::Relaxed) == before {
+            let before = self.requests.load(Ordering::Relaxed);
+            rt::sleep(timeout).await;
+            if self.open_requests() == 0 && self.requests.load(Ordering::Relaxed) == before {
                 return;
             }
-            patience = IDLE_MAX;
+            timeout = IDLE_TIMEOUT;
         }
     }
 }
@@ -291,7 +296,7 @@ async fn serve(
     user: Option<UserInfo>,
     peer: SocketAddr,
     mut incoming: hyper::Request<Incoming>,
-) -> hyper::Response<Answer> {
+) -> hyper::Response<ResponseBody> {
     let upgrade = incoming.headers().contains_key(hyper::header::UPGRADE).then(|| hyper::upgrade::on(&mut incoming));
     let (head, mut body) = incoming.into_parts();
     let gzip = head
@@ -300,50 +305,57 @@ async fn serve(
         .and_then(|value| value.to_str().ok())
         .is_some_and(|text| text.contains("gzip"));
     let (method, uri, headers) = (head.method, head.uri, head.headers);
-    let proves_nothing = user.is_none() && !headers.contains_key(AUTHORIZATION);
+    let no_credentials = user.is_none() && !headers.contains_key(AUTHORIZATION);
     let request = Request { method, uri, headers, body: Bytes::new(), user, from: Some(peer.ip()) };
     let response = api.handle_with(request, Box::pin(read_body(&mut body))).await;
     if !body.is_end_stream() {
         // Unauthenticated clients get tighter limits.
-        let unknown = proves_nothing || response.code == StatusCode::UNAUTHORIZED;
-        let (bytes_max, time_max) =
-            if unknown { (STRANGE_BYTES_MAX, STRANGE_MAX) } else { (PASSED_OVER_BYTES_MAX, PASSED_OVER_MAX) };
-        pass_over(body, bytes_max, time_max).await;
+        let unknown = no_credentials || response.code == StatusCode::UNAUTHORIZED;
+        let (bytes_max, time_max) = if unknown {
+            (ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT)
+        } else {
+            (DISCARD_BYTES_MAX, DISCARD_TIMEOUT)
+        };
+        discard_body(body, bytes_max, time_max).await;
     }
-    outgoing(response, gzip, upgrade)
+    to_hyper_response(response, gzip, upgrade)
 }
 
 async fn read_body(body: &mut Incoming) -> Result<Bytes, Status> {
     if body.is_end_stream() {
         return Ok(Bytes::new());
     }
-    let read = rt::timeout(BODY_READ_MAX, Limited::new(body, REQUEST_BYTES_MAX).collect()).await;
+    let read = rt::timeout(BODY_READ_TIMEOUT, Limited::new(body, REQUEST_BYTES_MAX).collect()).await;
     match read {
         Some(Ok(collected)) => Ok(collected.to_bytes()),
-        Some(Err(why)) if why.is::<http_body_util::LengthLimitError>() => {
+        Some(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
             let message = format!("Request entity too large: limit is {REQUEST_BYTES_MAX}");
             Err(Status::new(413, "RequestEntityTooLarge", message))
         }
-        Some(Err(why)) => Err(Status::bad_request(format!("the body of the request could not be read: {why}"))),
+        Some(Err(error)) => Err(Status::bad_request(format!("the body of the request could not be read: {error}"))),
         None => Err(Status::new(408, "Timeout", "timed out reading the request body")),
     }
 }
 
 /// Discards the unread rest of a body, within limits. A client that is still sending may not read the response.
-async fn pass_over(mut body: Incoming, bytes_max: usize, time_max: Duration) {
+async fn discard_body(mut body: Incoming, bytes_max: usize, time_max: Duration) {
     let reading = async {
-        let mut passed = 0;
-        while passed < bytes_max
+        let mut discarded = 0;
+        while discarded < bytes_max
             && let Some(Ok(frame)) = body.frame().await
         {
-            passed += frame.data_ref().map_or(0, Bytes::len);
+            discarded += frame.data_ref().map_or(0, Bytes::len);
         }
     };
     // After the timeout, respond anyway.
     let _ = rt::timeout(time_max, reading).await;
 }
 
-fn outgoing(response: Response, gzip: bool, upgrade: Option<hyper::upgrade::OnUpgrade>) -> hyper::Response<Answer> {
+fn to_hyper_response(
+    response: Response,
+    gzip: bool,
+    upgrade: Option<hyper::upgrade::OnUpgrade>,
+) -> hyper::Response<ResponseBody> {
     let Response { code, mut headers, content } = response;
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
     let body = match content {
@@ -351,22 +363,22 @@ fn outgoing(response: Response, gzip: bool, upgrade: Option<hyper::upgrade::OnUp
             Some(small) => {
                 headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
                 headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
-                Answer::Whole(Some(small))
+                ResponseBody::Whole(Some(small))
             }
-            None => Answer::Whole(Some(bytes)),
+            None => ResponseBody::Whole(Some(bytes)),
         },
-        Content::Whole(bytes) => Answer::Whole(Some(bytes)),
-        Content::Pieces(pieces) => Answer::Pieces(pieces),
+        Content::Whole(bytes) => ResponseBody::Whole(Some(bytes)),
+        Content::Chunks(chunks) => ResponseBody::Chunks(chunks),
         Content::Upgrade(run) => {
             if let Some(upgrade) = upgrade {
                 drop(rt::spawn("apiserver stream", async move {
                     match upgrade.await {
                         Ok(upgraded) => run(Box::new(TokioIo::new(upgraded))).await,
-                        Err(why) => tracing::debug!(%why, "connection upgrade failed"),
+                        Err(error) => tracing::debug!(%error, "connection upgrade failed"),
                     }
                 }));
             }
-            Answer::Whole(None)
+            ResponseBody::Whole(None)
         }
     };
     let mut response = hyper::Response::new(body);
@@ -382,19 +394,19 @@ fn compress(bytes: &[u8]) -> Option<Bytes> {
 }
 
 /// A response body, complete or streaming.
-enum Answer {
+enum ResponseBody {
     Whole(Option<Bytes>),
-    Pieces(Pieces),
+    Chunks(Chunks),
 }
 
 /// A response body that counts its request as open until it is dropped.
-struct Outgoing {
-    content: Answer,
+struct TrackedBody {
+    content: ResponseBody,
     #[expect(dead_code, reason = "held until the body is dropped")]
     open: Arc<()>,
 }
 
-impl Body for Outgoing {
+impl Body for TrackedBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -403,23 +415,23 @@ impl Body for Outgoing {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         match &mut self.content {
-            Answer::Whole(bytes) => {
+            ResponseBody::Whole(bytes) => {
                 Poll::Ready(bytes.take().filter(|bytes| !bytes.is_empty()).map(|bytes| Ok(Frame::data(bytes))))
             }
-            Answer::Pieces(pieces) => {
-                pieces.as_mut().poll_next(context).map(|piece| piece.map(|bytes| Ok(Frame::data(bytes))))
+            ResponseBody::Chunks(chunks) => {
+                chunks.as_mut().poll_next(context).map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes))))
             }
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(&self.content, Answer::Whole(bytes) if bytes.as_ref().is_none_or(Bytes::is_empty))
+        matches!(&self.content, ResponseBody::Whole(bytes) if bytes.as_ref().is_none_or(Bytes::is_empty))
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.content {
-            Answer::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
-            Answer::Pieces(_) => SizeHint::default(),
+            ResponseBody::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            ResponseBody::Chunks(_) => SizeHint::default(),
         }
     }
 }

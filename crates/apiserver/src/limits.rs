@@ -12,15 +12,15 @@ pub const STREAMS_MAX: u32 = 250;
 /// Bytes of HTTP/2 frames that are joined into one write: three TLS records, which fit into the buffer of the TLS library.
 pub const COALESCED_BYTES_MAX: usize = 48 * 1024;
 /// A TLS handshake that takes longer is dropped.
-pub const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for reading the request headers.
-pub const HEADER_READ_MAX: Duration = Duration::from_secs(30);
+pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for reading the request body.
-pub const BODY_READ_MAX: Duration = Duration::from_secs(60);
+pub const BODY_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of a request that is not long-running (kube-apiserver's `--request-timeout`).
 pub const REQUEST_MAX: Duration = Duration::from_secs(60);
 /// Idle timeout of a connection, as in kube-apiserver. Detection can take twice as long.
-pub const IDLE_MAX: Duration = Duration::from_secs(90);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// A server that stops waits this long for the requests in flight.
 pub const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 /// Approximate size of the chunks in which lists and watches are sent.
@@ -43,9 +43,9 @@ pub const WATCH_SECONDS_MIN: u64 = 1_800;
 /// Lifetime of a continue token. After it, the client gets 410 and a token that continues at the current revision.
 pub const CONTINUE_MILLIS_MAX: u64 = 5 * 60 * 1_000;
 /// How far back lists and watches may start for users without permission to read history.
-pub const OPEN_PAST: Duration = Duration::from_secs(60 * 60);
+pub const UNRESTRICTED_HISTORY: Duration = Duration::from_secs(60 * 60);
 /// How long the values of a Secret are shown after it was changed or deleted, as in Kubernetes.
-pub const SECRET_PAST: Duration = Duration::from_secs(5 * 60);
+pub const SECRET_HISTORY: Duration = Duration::from_secs(5 * 60);
 /// How long a read waits for a revision that this member has not seen yet.
 pub const REVISION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Objects that deletecollection deletes in one command.
@@ -55,7 +55,7 @@ pub const WARNINGS_BYTES_MAX: usize = 4 * 1024;
 /// Each warning is truncated to this size if the total is too large.
 pub const WARNING_BYTES: usize = 256;
 /// Cached kind registries: the current one, and those of recently read past revisions.
-pub const SERVED_KEPT: usize = 8;
+pub const KIND_REGISTRIES_MAX: usize = 8;
 /// Total size of the objects that deletecollection deletes in one command. A single object may exceed it.
 pub const DELETE_BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// Parameters in one query string.
@@ -65,44 +65,44 @@ pub const PAGED_VIEWS_MAX: usize = 128;
 /// The user agent is truncated to this size.
 pub const AGENT_BYTES_MAX: usize = 128;
 /// Larger YAML bodies are decoded on a blocking thread.
-pub const YAML_AT_ONCE_BYTES_MAX: usize = 8 * 1024;
+pub const YAML_INLINE_BYTES_MAX: usize = 8 * 1024;
 /// Size of a body that is not a stored object: options, a review, a Scale.
 pub const PLAIN_BYTES_MAX: usize = 64 * 1024;
 /// Size and time limits for discarding an unread request body before responding.
-pub const PASSED_OVER_BYTES_MAX: usize = 64 * 1024 * 1024;
-pub const PASSED_OVER_MAX: Duration = Duration::from_secs(3);
+pub const DISCARD_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const DISCARD_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer bearer tokens are not parsed as JWTs.
 pub const TOKEN_BYTES_MAX: usize = 32 * 1024;
 /// Entries in a token cache.
-pub const TOKENS_KEPT: usize = 4_096;
+pub const CACHED_TOKENS_MAX: usize = 4_096;
 /// How long a verified signature is cached. Expiry and bound objects are still checked on every request.
-pub const TOKEN_REMEMBERED: Duration = Duration::from_secs(10 * 60);
+pub const SIGNATURE_CACHE_TTL: Duration = Duration::from_secs(10 * 60);
 /// Allowed clock skew, and how long a token outlives the deletion time of its bound object, as in Kubernetes.
 pub const TOKEN_LEEWAY: Duration = Duration::from_secs(60);
 /// Default lifetime of a requested token, as in Kubernetes.
 pub const TOKEN_SECONDS: i64 = 3_600;
 /// Timeout of a request to a token webhook or OIDC issuer.
-pub const ISSUER_ANSWER_MAX: Duration = Duration::from_secs(10);
+pub const OUTBOUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size of the response to such a request.
-pub const ISSUER_ANSWER_BYTES_MAX: usize = 1024 * 1024;
+pub const OUTBOUND_RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 /// How long an OIDC issuer's keys are cached.
-pub const ISSUER_KEYS_KEPT: Duration = Duration::from_secs(60 * 60);
+pub const ISSUER_KEYS_TTL: Duration = Duration::from_secs(60 * 60);
 /// Minimum interval between refreshes of an OIDC issuer's keys.
-pub const ISSUER_ASK_AGAIN: Duration = Duration::from_secs(10);
+pub const ISSUER_REFRESH_MIN: Duration = Duration::from_secs(10);
 /// How long a token webhook's result is cached: for an accepted token (as in Kubernetes), and for a rejected one.
-pub const WEBHOOK_KNOWN: Duration = Duration::from_secs(2 * 60);
-pub const WEBHOOK_UNKNOWN: Duration = Duration::from_secs(10);
+pub const WEBHOOK_ACCEPTED_TTL: Duration = Duration::from_secs(2 * 60);
+pub const WEBHOOK_REJECTED_TTL: Duration = Duration::from_secs(10);
 /// Attempts to call a token webhook, and the delay between them.
 pub const WEBHOOK_ATTEMPTS: usize = 3;
-pub const WEBHOOK_PAUSE: Duration = Duration::from_millis(500);
+pub const WEBHOOK_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How much of an unauthenticated client's body is discarded before responding.
-pub const STRANGE_BYTES_MAX: usize = 64 * 1024;
+pub const ANONYMOUS_DISCARD_BYTES_MAX: usize = 64 * 1024;
 /// Time limit for the same.
-pub const STRANGE_MAX: Duration = Duration::from_millis(200);
+pub const ANONYMOUS_DISCARD_TIMEOUT: Duration = Duration::from_millis(200);
 /// Encoded watch events cached per format: one full batch.
-pub const FRAMES_MAX: usize = 1_024;
+pub const ENCODED_EVENTS_MAX: usize = 1_024;
 /// Total size of those events.
-pub const FRAMES_BYTES_MAX: usize = 2 * 1024 * 1024;
+pub const ENCODED_EVENTS_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Timeout for reading a watch's last events from the log after its CustomResourceDefinition was changed or deleted.
 pub const WATCH_END_MAX: Duration = Duration::from_secs(5);
 /// Lock shards of the table of open watches; a power of two.
@@ -112,21 +112,21 @@ pub const METRIC_SHARDS: usize = 16;
 /// Concurrent read-only requests (kube-apiserver's `--max-requests-inflight`).
 pub const READS_IN_FLIGHT_MAX: usize = 400;
 /// Concurrent mutating requests (kube-apiserver's `--max-mutating-requests-inflight`).
-pub const CHANGES_IN_FLIGHT_MAX: usize = 200;
+pub const MUTATIONS_IN_FLIGHT_MAX: usize = 200;
 /// Size of an `Audit-ID` supplied by the client.
 pub const AUDIT_ID_BYTES_MAX: usize = 64;
 /// Size of a body in an audit event. A larger body is omitted and the event is marked as truncated.
 pub const AUDIT_OBJECT_BYTES_MAX: usize = 256 * 1024;
 /// Timeout for the response headers of a proxied pod.
-pub const PROXY_ANSWER_MAX: Duration = Duration::from_secs(60);
+pub const PROXY_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Links in longer HTML tags of a proxied page are not rewritten.
 pub const TAG_BYTES_MAX: usize = 64 * 1024;
 /// Compressed bytes of a proxied page that are decompressed in one step.
-pub const GZIP_PIECE_BYTES: usize = 4 * 1024;
+pub const GZIP_CHUNK_BYTES: usize = 4 * 1024;
 /// Ports of one port-forward over WebSocket channels.
 pub const FORWARD_PORTS_MAX: usize = 127;
 /// Larger lists are encoded as protobuf on a blocking thread.
-pub const PROTOBUF_AT_ONCE_BYTES_MAX: usize = 256 * 1024;
+pub const PROTOBUF_INLINE_BYTES_MAX: usize = 256 * 1024;
 /// Time for a SPDY client to open the streams of an exec or attach, as in Kubernetes.
 pub const STREAMS_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Time for a SPDY client to close the connection after its exec has ended.

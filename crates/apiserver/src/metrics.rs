@@ -14,13 +14,13 @@ const BOUNDS: [u64; 22] = [
     20_000, 30_000, 60_000,
 ];
 
-type Fixed = BuildHasherDefault<DefaultHasher>;
+type LabelHasher = BuildHasherDefault<DefaultHasher>;
 
 /// The counters of one server. Only served kinds appear in labels, so clients cannot create unbounded series.
 pub struct Metrics {
     /// Keyed by the formatted labels.
-    requests: DashMap<String, AtomicU64, Fixed>,
-    durations: DashMap<String, Durations, Fixed>,
+    requests: DashMap<String, AtomicU64, LabelHasher>,
+    durations: DashMap<String, Histogram, LabelHasher>,
     watch_events: AtomicU64,
     audit_events: AtomicU64,
     audit_lost: AtomicU64,
@@ -30,8 +30,8 @@ impl Default for Metrics {
     fn default() -> Self {
         // The default shard count depends on the CPU count, which is not deterministic.
         Self {
-            requests: DashMap::with_hasher_and_shard_amount(Fixed::default(), METRIC_SHARDS),
-            durations: DashMap::with_hasher_and_shard_amount(Fixed::default(), METRIC_SHARDS),
+            requests: DashMap::with_hasher_and_shard_amount(LabelHasher::default(), METRIC_SHARDS),
+            durations: DashMap::with_hasher_and_shard_amount(LabelHasher::default(), METRIC_SHARDS),
             watch_events: AtomicU64::default(),
             audit_events: AtomicU64::default(),
             audit_lost: AtomicU64::default(),
@@ -40,7 +40,7 @@ impl Default for Metrics {
 }
 
 #[derive(Default)]
-struct Durations {
+struct Histogram {
     buckets: [AtomicU64; BOUNDS.len()],
     count: AtomicU64,
     micros: AtomicU64,
@@ -48,9 +48,9 @@ struct Durations {
 
 impl Metrics {
     /// Records a completed request.
-    pub fn answered(&self, trail: &RequestContext, code: u16, took: Duration) {
-        let labels = labels(trail);
-        if !trail.long_running() {
+    pub fn count_request(&self, context: &RequestContext, code: u16, took: Duration) {
+        let labels = labels(context);
+        if !context.long_running() {
             let known = self.durations.get(labels.as_str());
             match known {
                 Some(durations) => durations.add(took),
@@ -60,16 +60,16 @@ impl Metrics {
         count(&self.requests, format!("code=\"{code}\",{labels}"));
     }
 
-    pub fn watched(&self, events: u64) {
+    pub fn count_watch_events(&self, events: u64) {
         self.watch_events.fetch_add(events, Ordering::Relaxed);
     }
 
-    pub fn audited(&self, kept: bool) {
+    pub fn count_audit_event(&self, kept: bool) {
         if kept { &self.audit_events } else { &self.audit_lost }.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-impl Durations {
+impl Histogram {
     fn add(&self, took: Duration) {
         let millis = took.as_millis();
         let first = BOUNDS.iter().position(|bound| millis <= u128::from(*bound));
@@ -81,7 +81,7 @@ impl Durations {
     }
 }
 
-fn count(counts: &DashMap<String, AtomicU64, Fixed>, labels: String) {
+fn count(counts: &DashMap<String, AtomicU64, LabelHasher>, labels: String) {
     if let Some(known) = counts.get(labels.as_str()) {
         known.fetch_add(1, Ordering::Relaxed);
         return;
@@ -90,9 +90,9 @@ fn count(counts: &DashMap<String, AtomicU64, Fixed>, labels: String) {
 }
 
 /// The labels of a request except `code`, sorted by name.
-fn labels(trail: &RequestContext) -> String {
-    let dry_run = if trail.dry_run { "All" } else { "" };
-    let target = trail.target.as_ref().filter(|_| trail.known);
+fn labels(context: &RequestContext) -> String {
+    let dry_run = if context.dry_run { "All" } else { "" };
+    let target = context.target.as_ref().filter(|_| context.kind_served);
     let (group, resource, subresource, version, scope) = target.map_or(("", "", "", "", ""), |target| {
         let scope = match (target.name.is_empty(), target.namespace.is_empty()) {
             (false, _) => "resource",
@@ -104,20 +104,20 @@ fn labels(trail: &RequestContext) -> String {
     format!(
         "component=\"apiserver\",dry_run={dry_run:?},group={group:?},resource={resource:?},scope={scope:?},\
          subresource={subresource:?},verb={:?},version={version:?}",
-        verb(trail)
+        verb(context)
     )
 }
 
 /// The verb as the metrics of Kubernetes name it.
-fn verb(trail: &RequestContext) -> &'static str {
-    match trail.verb {
+fn verb(context: &RequestContext) -> &'static str {
+    match context.verb {
         "get" => "GET",
         "list" => "LIST",
         "watch" => "WATCH",
-        "create" if trail.long_running() => "CONNECT",
+        "create" if context.long_running() => "CONNECT",
         "create" | "post" => "POST",
         "update" => "PUT",
-        "patch" if trail.content_type().is_some_and(|media| media.starts_with("application/apply-patch")) => "APPLY",
+        "patch" if context.content_type().is_some_and(|media| media.starts_with("application/apply-patch")) => "APPLY",
         "patch" => "PATCH",
         "delete" => "DELETE",
         "deletecollection" => "DELETECOLLECTION",

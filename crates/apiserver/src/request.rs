@@ -2,4 +2,5 @@
 pub mod context;
 pub mod info;
 pub mod options;
+pub mod resolve;
 pub mod resource;

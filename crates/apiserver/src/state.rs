@@ -1,12 +1,12 @@
 //! The state that all requests share: the member, the served kinds, caches and the open watches.
-use crate::audit::sink::Audit;
+use crate::audit::sink::AuditConfig;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
 use crate::filters::max_in_flight::MaxInFlight;
-use crate::filters::priority_and_fairness::Flows;
+use crate::filters::priority_and_fairness::FlowClassifier;
 use crate::handlers::operator::Operator;
-use crate::http::request::text_of;
-use crate::limits::{PAGED_VIEWS_MAX, SERVED_KEPT, WATCH_SHARDS, WATCHES_MAX};
+use crate::http::request::json_line;
+use crate::limits::{KIND_REGISTRIES_MAX, PAGED_VIEWS_MAX, WATCH_SHARDS, WATCHES_MAX};
 use crate::metrics::Metrics;
 use crate::read::watch::encoded_events::EncodedEventCache;
 use crate::streams::nodes::Nodes;
@@ -29,7 +29,7 @@ use tokio::sync::Notify;
 pub const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 
 /// Clients cannot choose watch ids, so the hasher needs no random keys.
-type Fixed = BuildHasherDefault<DefaultHasher>;
+type WatchIdHasher = BuildHasherDefault<DefaultHasher>;
 
 /// The dependencies of an API server.
 #[derive(Clone)]
@@ -39,33 +39,33 @@ pub struct ServerConfig {
     pub nodes: Option<Arc<dyn Nodes>>,
     /// `None`: `/rutter/v1/` is not served.
     pub operator: Option<Arc<dyn Operator>>,
-    pub trust: AuthenticationConfig,
+    pub authentication: AuthenticationConfig,
     /// `None`: no audit log. The Raft log still records the author of each write.
-    pub audit: Option<Audit>,
+    pub audit: Option<AuditConfig>,
 }
 
 impl ServerConfig {
     /// A configuration without node streams, administration or audit log.
     #[must_use]
     pub fn new(member: Member) -> Self {
-        Self { member, nodes: None, operator: None, trust: AuthenticationConfig::default(), audit: None }
+        Self { member, nodes: None, operator: None, authentication: AuthenticationConfig::default(), audit: None }
     }
 }
 
 pub struct ServerState {
-    pub parts: ServerConfig,
-    pub chain: TokenAuthenticators,
+    pub config: ServerConfig,
+    pub authenticators: TokenAuthenticators,
     /// The kinds of the current view and of recently read past views, most recently built first.
     served: RwLock<Vec<Arc<ServedKinds>>>,
-    pub policies: RbacAuthorizer,
-    pub flows: Flows,
-    watches: DashMap<u64, WatchInfo, Fixed>,
-    pub forms: EncodedEventCache,
+    pub rbac: RbacAuthorizer,
+    pub flows: FlowClassifier,
+    watches: DashMap<u64, WatchInfo, WatchIdHasher>,
+    pub encoded_events: EncodedEventCache,
     watch_ids: AtomicU64,
     stopping: AtomicBool,
     stop: Notify,
     pub metrics: Metrics,
-    pub flight: Arc<MaxInFlight>,
+    pub in_flight: Arc<MaxInFlight>,
     /// Views that clients are paging through, by revision, with the time of last use.
     pages: Mutex<BTreeMap<Revision, (rt::Instant, Arc<View>)>>,
 }
@@ -92,11 +92,11 @@ impl ServedKinds {
 
     /// Returns the JSON document `name`, building it on first use.
     pub fn document(&self, name: &str, make: impl FnOnce(&KindRegistry) -> Option<Value>) -> Option<Bytes> {
-        self.made(name, |kinds| make(kinds).map(|value| text_of(&value)))
+        self.cached_bytes(name, |kinds| make(kinds).map(|value| json_line(&value)))
     }
 
     /// As `document`, for any format.
-    pub fn made(&self, name: &str, make: impl FnOnce(&KindRegistry) -> Option<Bytes>) -> Option<Bytes> {
+    pub fn cached_bytes(&self, name: &str, make: impl FnOnce(&KindRegistry) -> Option<Bytes>) -> Option<Bytes> {
         let documents = || self.documents.lock().unwrap_or_else(PoisonError::into_inner);
         let known = documents().get(name).cloned();
         if known.is_some() {
@@ -110,28 +110,28 @@ impl ServedKinds {
 
 impl ServerState {
     #[must_use]
-    pub fn new(parts: ServerConfig) -> Self {
+    pub fn new(config: ServerConfig) -> Self {
         let served = ServedKinds::new(FINGERPRINT_START, KindRegistry::new([]));
         Self {
-            chain: TokenAuthenticators::new(&parts.member, &parts.trust),
-            parts,
+            authenticators: TokenAuthenticators::new(&config.member, &config.authentication),
+            config,
             served: RwLock::new(vec![Arc::new(served)]),
-            policies: RbacAuthorizer::default(),
-            flows: Flows::default(),
-            watches: DashMap::with_hasher_and_shard_amount(Fixed::default(), WATCH_SHARDS),
-            forms: EncodedEventCache::default(),
+            rbac: RbacAuthorizer::default(),
+            flows: FlowClassifier::default(),
+            watches: DashMap::with_hasher_and_shard_amount(WatchIdHasher::default(), WATCH_SHARDS),
+            encoded_events: EncodedEventCache::default(),
             watch_ids: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             stop: Notify::new(),
             metrics: Metrics::default(),
-            flight: Arc::default(),
+            in_flight: Arc::default(),
             pages: Mutex::default(),
         }
     }
 
     #[must_use]
     pub fn member(&self) -> &Member {
-        &self.parts.member
+        &self.config.member
     }
 
     /// The kinds served in `view`.
@@ -145,7 +145,8 @@ impl ServerState {
     #[must_use]
     pub fn served(&self, view: &View) -> Arc<ServedKinds> {
         let fingerprint = fingerprint(view);
-        let find = |kept: &[Arc<ServedKinds>]| kept.iter().find(|served| served.fingerprint == fingerprint).cloned();
+        let find =
+            |cached: &[Arc<ServedKinds>]| cached.iter().find(|served| served.fingerprint == fingerprint).cloned();
         if let Some(known) = find(&self.served.read().unwrap_or_else(PoisonError::into_inner)) {
             return known;
         }
@@ -156,13 +157,13 @@ impl ServerState {
             kinds.and_then(Result::ok).unwrap_or_default()
         });
         let made = Arc::new(ServedKinds::new(fingerprint, KindRegistry::new(custom.map(Arc::new))));
-        let mut kept = self.served.write().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = find(&kept) {
+        let mut cached = self.served.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = find(&cached) {
             // Another request was faster; its documents are kept.
             return known;
         }
-        kept.insert(0, made.clone());
-        kept.truncate(SERVED_KEPT);
+        cached.insert(0, made.clone());
+        cached.truncate(KIND_REGISTRIES_MAX);
         made
     }
 
@@ -170,7 +171,7 @@ impl ServerState {
     pub fn keep_page(&self, view: &Arc<View>) {
         let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
         pages.insert(view.revision(), (rt::now(), view.clone()));
-        let oldest = pages.iter().min_by_key(|(_, (asked, _))| *asked).map(|(revision, _)| *revision);
+        let oldest = pages.iter().min_by_key(|(_, (last_used, _))| *last_used).map(|(revision, _)| *revision);
         if let Some(oldest) = oldest.filter(|_| pages.len() > PAGED_VIEWS_MAX) {
             pages.remove(&oldest);
         }
@@ -179,8 +180,8 @@ impl ServerState {
     #[must_use]
     pub fn page(&self, revision: Revision) -> Option<Arc<View>> {
         let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
-        let (asked, view) = pages.get_mut(&revision)?;
-        *asked = rt::now();
+        let (last_used, view) = pages.get_mut(&revision)?;
+        *last_used = rt::now();
         Some(view.clone())
     }
 
@@ -197,7 +198,7 @@ impl ServerState {
         }
         let id = self.watch_ids.fetch_add(1, Ordering::Relaxed);
         self.watches.insert(id, info);
-        Ok(WatchGuard { room: self.clone(), id })
+        Ok(WatchGuard { state: self.clone(), id })
     }
 
     /// Open watches by resource.
@@ -235,13 +236,13 @@ impl ServerState {
 
 /// Unregisters a watch when dropped.
 pub struct WatchGuard {
-    room: Arc<ServerState>,
+    state: Arc<ServerState>,
     id: u64,
 }
 
 impl Drop for WatchGuard {
     fn drop(&mut self) {
-        self.room.watches.remove(&self.id);
+        self.state.watches.remove(&self.id);
     }
 }
 
@@ -261,8 +262,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_past_and_the_present_are_both_kept() {
-        let room = ServerState::new(ServerConfig::new(Member::standalone()));
-        let past = room.member().view();
+        let state = ServerState::new(ServerConfig::new(Member::standalone()));
+        let past = state.member().view();
         let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
             "metadata": {"name": "boats.rutter.dev"}});
         let body = api::kinds::body(DEFINITIONS, &definition).expect("a body");
@@ -270,10 +271,10 @@ mod tests {
         let writes = vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }];
         let (actor, agent, note) = ("test".into(), "test".into(), "".into());
         let (cause, read, id) = (Revision(0), Revision(0), CommandId(1));
-        room.member().submit(Command { id, actor, agent, cause, read, note, writes }).await.expect("it is written");
-        let present = room.member().view();
-        let (old, new) = (room.served(&past), room.served(&present));
+        state.member().submit(Command { id, actor, agent, cause, read, note, writes }).await.expect("it is written");
+        let present = state.member().view();
+        let (old, new) = (state.served(&past), state.served(&present));
         assert!(!Arc::ptr_eq(&old, &new));
-        assert!(Arc::ptr_eq(&old, &room.served(&past)) && Arc::ptr_eq(&new, &room.served(&present)));
+        assert!(Arc::ptr_eq(&old, &state.served(&past)) && Arc::ptr_eq(&new, &state.served(&present)));
     }
 }

@@ -26,7 +26,7 @@ use api::status::Status;
 
 /// Whether the target is a streaming subresource.
 #[must_use]
-pub fn is(target: &RequestInfo) -> bool {
+pub fn is_stream(target: &RequestInfo) -> bool {
     target.group.is_empty()
         && matches!(
             (target.resource.as_str(), target.subresource.as_str()),
@@ -36,25 +36,27 @@ pub fn is(target: &RequestInfo) -> bool {
 
 /// # Errors
 /// 404, 400 if the pod or container cannot be streamed, 405 under `/asof/`, or the node's error.
-pub async fn stream(call: ResourceRequest) -> Result<Response, Status> {
-    if call.past.is_some() {
+pub async fn serve(request: ResourceRequest) -> Result<Response, Status> {
+    if request.past.is_some() {
         return Err(Status::new(
             405,
             "MethodNotAllowed",
             "logs, exec, attach, port-forward and proxy are not available under /asof/",
         ));
     }
-    match call.target.subresource.as_str() {
-        "log" => log::log(&call).await,
+    match request.target.subresource.as_str() {
+        "log" => log::log(&request).await,
         "exec" | "attach" => {
-            let asked = exec::asked(&call).await?;
-            match Handshake::of(&call.request) {
-                Some(handshake) => exec_websocket::channels(&call, asked, &handshake).await,
-                None => exec_spdy::remote(&call, asked).await,
+            let exec = exec::parse(&request).await?;
+            match Handshake::of(&request.http) {
+                Some(handshake) => exec_websocket::upgrade(&request, exec, &handshake).await,
+                None => exec_spdy::upgrade(&request, exec).await,
             }
         }
-        "portforward" if port_forward_websocket::is(&call) => port_forward_websocket::forward(call).await,
-        "portforward" => port_forward_spdy::forward(call).await,
-        _ => proxy::proxy(call).await,
+        "portforward" if port_forward_websocket::is_requested(&request) => {
+            port_forward_websocket::upgrade(request).await
+        }
+        "portforward" => port_forward_spdy::upgrade(request).await,
+        _ => proxy::proxy(request).await,
     }
 }

@@ -17,7 +17,7 @@ use crate::authentication::token_secret;
 use crate::authorization::rbac::escalation;
 use crate::authorization::{attributes, authorize};
 use crate::encoding::decode::{self, Decoded};
-use crate::encoding::negotiation::Patch;
+use crate::encoding::negotiation::PatchType;
 use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
 use crate::read::consistency;
@@ -41,42 +41,42 @@ pub type Warnings = Vec<String>;
 ///
 /// # Errors
 /// 400 for the body, 403 from admission, 422 from validation, 409 if the name is in use.
-pub async fn create(call: &ResourceRequest) -> Result<Response, Status> {
-    let options = write_options("CreateOptions", &call.query)?;
-    let Decoded { value: mut object, mut warnings } = decode::object(call, options.validation).await?;
+pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
+    let options = write_options("CreateOptions", &request.query)?;
+    let Decoded { value: mut object, mut warnings } = decode::object(request, options.validation).await?;
     if metadata::has_resource_version(&object) {
         // Kubernetes reports this as an internal error.
         return Err(Status::new(500, "", "resourceVersion should not be set on objects to be created"));
     }
-    metadata::set_namespace(call, &mut object)?;
-    let (written, create_warnings) = create_object(call, &options, object).await?;
+    metadata::set_namespace(request, &mut object)?;
+    let (written, create_warnings) = create_object(request, &options, object).await?;
     warnings.extend(create_warnings);
-    Ok(written.respond(call, 201)?.warn(&warnings))
+    Ok(written.respond(request, 201)?.warn(&warnings))
 }
 
 /// Creates an object for a POST, or for a PUT or apply whose object does not exist.
 async fn create_object(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     options: &WriteOptions,
     mut object: Value,
 ) -> Result<(Written, Warnings), Status> {
-    let (kind, strategy) = (&call.kind, kinds::strategy(&call.kind));
+    let (kind, strategy) = (&request.kind, kinds::strategy(&request.kind));
     metadata::reset_for_create(kind, &mut object)?;
-    let view = consistency::for_write(&call.room).await?;
-    namespace_lifecycle::check_namespace_active(call, &view, metadata::text(&object, "name")).await?;
+    let view = consistency::for_write(&request.state).await?;
+    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(&object, "name")).await?;
 
-    let admission = AdmissionChain::new(call, &view, options.dry_run, None);
+    let admission = AdmissionChain::new(request, &view, options.dry_run, None);
     admission.run(strategy.reset_fields, &mut object);
     kinds::default(kind, &mut object);
-    escalation::create(call, &view, &object)?;
+    escalation::create(request, &view, &object)?;
     // The client owns its fields and their defaults, but not the fields that the next steps add.
     if !options.applies {
-        managed_fields::update(call, None, &mut object, options);
+        managed_fields::update(request, None, &mut object, options);
     }
     admission.mutate(&mut object)?;
     admission.run(strategy.prepare, &mut object)?;
     // This is not part of the Secret's strategy, because the signing key never enters `api`.
-    let hide_token = token_secret::prepare(call, &view, &mut object);
+    let hide_token = token_secret::prepare(request, &view, &mut object);
     let generated_name = metadata::needs_generated_name(&object);
     if generated_name {
         metadata::generate_name(&mut object);
@@ -88,13 +88,13 @@ async fn create_object(
     warnings.extend(unimplemented::warnings(kind, &object));
 
     if options.dry_run {
-        commit::create_dry_run(call, &view, &mut object, generated_name)?;
+        commit::create_dry_run(request, &view, &mut object, generated_name)?;
         if hide_token {
             token_secret::hide_token(&mut object);
         }
         return Ok((Written::NotStored(object), warnings));
     }
-    let stored = commit::create(call, &view, object, generated_name).await?;
+    let stored = commit::create(request, &view, object, generated_name).await?;
     Ok((Written::Stored(if hide_token { token_secret::without_token(&stored)? } else { stored }), warnings))
 }
 
@@ -102,25 +102,26 @@ async fn create_object(
 ///
 /// # Errors
 /// 400 for the body; otherwise as `guaranteed_update`.
-pub async fn update(call: &ResourceRequest) -> Result<Response, Status> {
-    let options = write_options("UpdateOptions", &call.query)?;
-    let Decoded { value: mut object, warnings: body_warnings } = decode::object(call, options.validation).await?;
-    metadata::set_namespace(call, &mut object)?;
-    metadata::require_name(call, &object)?;
-    metadata::check_name(call, &object)?;
+pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
+    let options = write_options("UpdateOptions", &request.query)?;
+    let Decoded { value: mut object, warnings: body_warnings } = decode::object(request, options.validation).await?;
+    metadata::set_namespace(request, &mut object)?;
+    metadata::require_name(request, &object)?;
+    metadata::check_name(request, &object)?;
     let conditional = metadata::has_resource_version(&object);
     let change = |current: &Object, _: &Value| {
-        metadata::check_preconditions(call, current, &object)?;
+        metadata::check_preconditions(request, current, &object)?;
         Ok((object.clone(), Vec::new()))
     };
-    match guaranteed_update(call, &options, conditional, change).await {
-        Ok((written, warnings)) => return Ok(written.respond(call, 200)?.warn(&warnings).warn(&body_warnings)),
-        Err(status) if is_missing(call, &status) && !conditional && kinds::strategy(&call.kind).create_on_update => {}
+    match guaranteed_update(request, &options, conditional, change).await {
+        Ok((written, warnings)) => return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings)),
+        Err(status)
+            if is_missing(request, &status) && !conditional && kinds::strategy(&request.kind).create_on_update => {}
         Err(status) => return Err(status),
     }
-    authorize_create(call).await?;
-    let (written, warnings) = create_object(call, &options, object).await?;
-    Ok(written.respond(call, 201)?.warn(&body_warnings).warn(&warnings))
+    authorize_create(request).await?;
+    let (written, warnings) = create_object(request, &options, object).await?;
+    Ok(written.respond(request, 201)?.warn(&body_warnings).warn(&warnings))
 }
 
 /// The read-modify-write loop of PUT, PATCH, apply and `/scale` (Kubernetes' `GuaranteedUpdate`).
@@ -131,7 +132,7 @@ pub async fn update(call: &ResourceRequest) -> Result<Response, Status> {
 /// # Errors
 /// 404, the error of `change`, 403 from admission, 422 from validation, 409 for a conflict.
 pub async fn guaranteed_update(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     options: &WriteOptions,
     conditional: bool,
     change: impl Fn(&Object, &Value) -> Result<(Value, Warnings), Status>,
@@ -139,14 +140,14 @@ pub async fn guaranteed_update(
     let mut number = 0;
     loop {
         number += 1;
-        let (view, current) = read_current(call, number).await?;
-        let mut old = crate::encoding::object::value(call, &current);
+        let (view, current) = read_current(request, number).await?;
+        let mut old = crate::encoding::object::value(request, &current);
         // A default that the stored object lacks must not look like a change.
-        kinds::default(&call.kind, &mut old);
+        kinds::default(&request.kind, &mut old);
         let (mut new, mut warnings) = change(&current, &old)?;
-        warnings.extend(before_update(call, &view, options, &old, &mut new)?);
+        warnings.extend(before_update(request, &view, options, &old, &mut new)?);
         let attempt = UpdateAttempt { number, conditional, dry_run: options.dry_run, view: &view, current, old: &old };
-        if let Some(written) = commit::update(call, attempt, new).await? {
+        if let Some(written) = commit::update(request, attempt, new).await? {
             return Ok((written, warnings));
         }
     }
@@ -154,18 +155,18 @@ pub async fn guaranteed_update(
 
 /// Turns the requested object into the object to store (Kubernetes' `BeforeUpdate`, with both admission passes).
 fn before_update(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     view: &View,
     options: &WriteOptions,
     old: &Value,
     new: &mut Value,
 ) -> Result<Warnings, Status> {
-    let (kind, strategy) = (&call.kind, kinds::strategy(&call.kind));
-    let subresource = call.target.subresource.as_str();
+    let (kind, strategy) = (&request.kind, kinds::strategy(&request.kind));
+    let subresource = request.target.subresource.as_str();
     let main_resource = subresource.is_empty();
     let applied_fields = new["metadata"].get("managedFields").filter(|_| options.applies).cloned();
 
-    let admission = AdmissionChain::new(call, view, options.dry_run, Some(old));
+    let admission = AdmissionChain::new(request, view, options.dry_run, Some(old));
     if main_resource || subresource == "scale" {
         metadata::keep_server_fields(kind, old, new)?;
         admission.run(strategy.reset_fields, new);
@@ -176,15 +177,15 @@ fn before_update(
         metadata::check_no_new_finalizers(kind, old, new)?;
     }
     kinds::default(kind, new);
-    escalation::update(call, view, old, new)?;
+    escalation::update(request, view, old, new)?;
     admission.mutate(new)?;
     if main_resource {
         admission.run(strategy.prepare, new)?;
-        token_secret::prepare(call, view, new);
+        token_secret::prepare(request, view, new);
     }
     metadata::update_generation(kind, old, new);
     if !options.applies {
-        managed_fields::update(call, Some(old), new, options);
+        managed_fields::update(request, Some(old), new, options);
     } else if let Some(fields) = applied_fields {
         new["metadata"]["managedFields"] = fields;
     }
@@ -203,106 +204,108 @@ fn before_update(
 ///
 /// # Errors
 /// 415 for an unknown patch type, 422 for a patch that cannot be applied; otherwise as `guaranteed_update`.
-pub async fn patch(call: &ResourceRequest) -> Result<Response, Status> {
-    let patch = patch::read(call).await?;
-    if patch.patch_type == Patch::Apply {
-        return apply(call, patch).await;
+pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
+    let patch = patch::read(request).await?;
+    if patch.patch_type == PatchType::Apply {
+        return apply(request, patch).await;
     }
-    let change = |current: &Object, old: &Value| patch.patch_object(call, current, old);
-    let (written, warnings) = guaranteed_update(call, &patch.options, patch.is_conditional(), change).await?;
-    Ok(written.respond(call, 200)?.warn(&warnings))
+    let change = |current: &Object, old: &Value| patch.patch_object(request, current, old);
+    let (written, warnings) = guaranteed_update(request, &patch.options, patch.is_conditional(), change).await?;
+    Ok(written.respond(request, 200)?.warn(&warnings))
 }
 
 /// Server-side apply: updates the object, or creates it if it does not exist.
-async fn apply(call: &ResourceRequest, mut patch: PatchRequest) -> Result<Response, Status> {
-    let body_warnings = patch.check_configuration(call)?;
+async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Response, Status> {
+    let body_warnings = patch.check_configuration(request)?;
     let (configuration, options, conditional) = (&patch.document, &patch.options, patch.is_conditional());
     let change = |current: &Object, old: &Value| {
-        metadata::check_uid_unchanged(call, current, configuration)?;
-        Ok((managed_fields::apply(call, Some(old), configuration, options)?, Vec::new()))
+        metadata::check_uid_unchanged(request, current, configuration)?;
+        Ok((managed_fields::apply(request, Some(old), configuration, options)?, Vec::new()))
     };
     for _ in 0..WRITE_ATTEMPTS {
-        match guaranteed_update(call, options, conditional, change).await {
-            Ok((written, warnings)) => return Ok(written.respond(call, 200)?.warn(&warnings).warn(&body_warnings)),
-            Err(status) if is_missing(call, &status) && !conditional => {}
+        match guaranteed_update(request, options, conditional, change).await {
+            Ok((written, warnings)) => return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings)),
+            Err(status) if is_missing(request, &status) && !conditional => {}
             Err(status) => return Err(status),
         }
-        authorize_create(call).await?;
+        authorize_create(request).await?;
         let uid = metadata::text(configuration, "uid");
         if !uid.is_empty() {
             let reason =
                 format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
-            return Err(call.conflict(&reason));
+            return Err(request.conflict(&reason));
         }
-        let object = managed_fields::apply(call, None, configuration, options)?;
-        match create_object(call, options, object).await {
-            Ok((written, warnings)) => return Ok(written.respond(call, 201)?.warn(&body_warnings).warn(&warnings)),
+        let object = managed_fields::apply(request, None, configuration, options)?;
+        match create_object(request, options, object).await {
+            Ok((written, warnings)) => return Ok(written.respond(request, 201)?.warn(&body_warnings).warn(&warnings)),
             // Another client created the object first: apply to that one.
             Err(status) if status.reason == "AlreadyExists" => {}
             Err(status) => return Err(status),
         }
     }
-    Err(call.conflict(MODIFIED))
+    Err(request.conflict(MODIFIED))
 }
 
 /// DELETE of one object. An object with finalizers or a grace period is only marked for deletion.
 ///
 /// # Errors
 /// 422 for the options, 403 for a protected object or from admission, 404, 409 for a failed precondition.
-pub async fn delete(call: &ResourceRequest) -> Result<Response, Status> {
-    let (kind, strategy) = (&call.kind, &kinds::strategy(&call.kind).delete);
-    let options = deletion::read_options(call)?;
-    if let Some(reason) = (strategy.protection)(&call.target.name) {
-        return Err(Status::forbidden(&kind.group, &kind.plural, &call.target.name, reason));
+pub async fn delete(request: &ResourceRequest) -> Result<Response, Status> {
+    let (kind, strategy) = (&request.kind, &kinds::strategy(&request.kind).delete);
+    let options = deletion::read_options(request)?;
+    if let Some(reason) = (strategy.protection)(&request.target.name) {
+        return Err(Status::forbidden(&kind.group, &kind.plural, &request.target.name, reason));
     }
     let warning = strategy.propagation_warning.filter(|_| options.propagation.is_none()).map(str::to_owned);
-    Ok(delete_object(call, &options).await?.warn(warning.as_slice()))
+    Ok(delete_object(request, &options).await?.warn(warning.as_slice()))
 }
 
-async fn delete_object(call: &ResourceRequest, options: &DeleteOptions) -> Result<Response, Status> {
+async fn delete_object(request: &ResourceRequest, options: &DeleteOptions) -> Result<Response, Status> {
     for attempt in 1..=WRITE_ATTEMPTS {
-        let (view, current) = read_current(call, attempt).await?;
-        deletion::check_preconditions(call, options, &current)?;
-        let outcome = deletion::plan(call, &view, options, &current)?;
+        let (view, current) = read_current(request, attempt).await?;
+        deletion::check_preconditions(request, options, &current)?;
+        let outcome = deletion::plan(request, &view, options, &current)?;
         let removed = matches!(outcome, DeleteOutcome::Removed(_));
         let writes = match outcome {
             DeleteOutcome::Marked(object) if options.dry_run => {
-                return Written::NotStored(object).respond(call, deletion::pending_code(options));
+                return Written::NotStored(object).respond(request, deletion::pending_code(options));
             }
-            outcome => outcome.into_writes(call, &current)?,
+            outcome => outcome.into_writes(request, &current)?,
         };
         if writes.is_empty() || options.dry_run {
-            return deletion::respond(call, options, &current, removed);
+            return deletion::respond(request, options, &current, removed);
         }
-        match submit::submit(call, view.revision(), writes).await? {
-            Ok(objects) => return deletion::respond(call, options, objects.first().unwrap_or(&current), removed),
-            Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => return Err(call.not_found()),
+        match submit::submit(request, view.revision(), writes).await? {
+            Ok(objects) => return deletion::respond(request, options, objects.first().unwrap_or(&current), removed),
+            Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
+                return Err(request.not_found());
+            }
             Err(_) => {}
         }
     }
-    Err(call.conflict(MODIFIED))
+    Err(request.conflict(MODIFIED))
 }
 
 /// Reads the object of the URL. A retry and a 404 always rest on a linearizable read.
-async fn read_current(call: &ResourceRequest, attempt: usize) -> Result<(Arc<View>, Arc<Object>), Status> {
-    let key = call.key(&call.target.name);
+async fn read_current(request: &ResourceRequest, attempt: usize) -> Result<(Arc<View>, Arc<Object>), Status> {
+    let key = request.key(&request.target.name);
     if attempt == 1 {
-        let view = consistency::for_write(&call.room).await?;
+        let view = consistency::for_write(&request.state).await?;
         if let Some(current) = view.get_key(&key).cloned() {
             return Ok((view, current));
         }
     }
-    let view = consistency::newest(&call.room).await?;
-    let current = view.get_key(&key).cloned().ok_or_else(|| call.not_found())?;
+    let view = consistency::newest(&request.state).await?;
+    let current = view.get_key(&key).cloned().ok_or_else(|| request.not_found())?;
     Ok((view, current))
 }
 
 /// Whether an update of the main resource failed because its object does not exist.
-fn is_missing(call: &ResourceRequest, status: &Status) -> bool {
-    status.code == 404 && status.name == call.target.name && call.target.subresource.is_empty()
+fn is_missing(request: &ResourceRequest, status: &Status) -> bool {
+    status.code == 404 && status.name == request.target.name && request.target.subresource.is_empty()
 }
 
 /// Authorizes `create` for a PUT or apply whose object does not exist.
-async fn authorize_create(call: &ResourceRequest) -> Result<(), Status> {
-    authorize(&call.room, &call.user, &attributes::of(&call.target, "create", &[])).await.map(|_| ())
+async fn authorize_create(request: &ResourceRequest) -> Result<(), Status> {
+    authorize(&request.state, &request.user, &attributes::of(&request.target, "create", &[])).await.map(|_| ())
 }

@@ -1,6 +1,6 @@
 //! Admission as clients see it: rejections, mutations and warnings.
 
-use crate::serve::{Reply, alone, ask};
+use crate::serve::{Reply, ask, standalone};
 use apiserver::server::ApiServer;
 use hyper::header::WARNING;
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ fn message(reply: &Reply) -> String {
 
 #[tokio::test]
 async fn a_limit_range_completes_and_refuses() {
-    let server = alone().await;
+    let server = standalone().await;
     let item = json!({"type": "Container", "max": {"cpu": "1"}, "defaultRequest": {"cpu": "100m"}});
     let range = json!({"metadata": {"name": "r"}, "spec": {"limits": [item]}});
     make(&server, "/api/v1/namespaces/default/limitranges", range).await;
@@ -45,8 +45,8 @@ async fn a_limit_range_completes_and_refuses() {
     let want = json!({"limits": {"cpu": "1"}, "requests": {"cpu": "100m"}});
     assert_eq!(made["spec"]["containers"][0]["resources"], want);
     assert_eq!(made["status"]["qosClass"], "Burstable");
-    let told = "LimitRanger plugin set: cpu request for container c; cpu limit for container c";
-    assert_eq!(made["metadata"]["annotations"]["kubernetes.io/limit-ranger"], told);
+    let returned = "LimitRanger plugin set: cpu request for container c; cpu limit for container c";
+    assert_eq!(made["metadata"]["annotations"]["kubernetes.io/limit-ranger"], returned);
     let refused = send(&server, "POST", PODS, pod("q", json!({"resources": {"limits": {"cpu": "2"}}}))).await;
     let want = "pods \"q\" is forbidden: maximum cpu usage per Container is 1, but limit is 2";
     assert_eq!((refused.code, message(&refused).as_str()), (403, want));
@@ -56,8 +56,8 @@ async fn a_limit_range_completes_and_refuses() {
 }
 
 #[tokio::test]
-async fn a_namespace_says_what_its_pods_may() {
-    let server = alone().await;
+async fn a_namespace_sets_the_pod_security_level() {
+    let server = standalone().await;
     let labels =
         json!({"pod-security.kubernetes.io/enforce": "baseline", "pod-security.kubernetes.io/warn": "restricted"});
     let own = json!({"metadata": {"labels": labels}});
@@ -65,18 +65,19 @@ async fn a_namespace_says_what_its_pods_may() {
     let refused = send(&server, "POST", PODS, pod("q", json!({"securityContext": {"privileged": true}}))).await;
     let want = "pods \"q\" is forbidden: violates PodSecurity \"baseline:latest\": privileged (container \"c\" must not set securityContext.privileged=true)";
     assert_eq!((refused.code, message(&refused).as_str()), (403, want));
-    let told = send(&server, "POST", PODS, pod("p", json!({}))).await;
-    let warning = told.headers.get(WARNING).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let returned = send(&server, "POST", PODS, pod("p", json!({}))).await;
+    let warning = returned.headers.get(WARNING).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let want = "299 - \"would violate PodSecurity \\\"restricted:latest\\\": allowPrivilegeEscalation != false (container \\\"c\\\" must set";
-    assert!(told.code == 201 && warning.starts_with(want), "{} {warning}", told.code);
+    assert!(returned.code == 201 && warning.starts_with(want), "{} {warning}", returned.code);
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": pod("", json!({}))["spec"]});
     let deployment =
         json!({"metadata": {"name": "d"}, "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}});
-    let told = send(&server, "POST", "/apis/apps/v1/namespaces/default/deployments", deployment).await;
-    assert!(told.code == 201 && told.headers.contains_key(WARNING), "{}", told.body);
+    let returned = send(&server, "POST", "/apis/apps/v1/namespaces/default/deployments", deployment).await;
+    assert!(returned.code == 201 && returned.headers.contains_key(WARNING), "{}", returned.body);
     let stricter = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
-    let told = send(&server, "PATCH", "/api/v1/namespaces/default?dryRun=All", stricter).await;
-    let warnings: Vec<&str> = told.headers.get_all(WARNING).iter().filter_map(|value| value.to_str().ok()).collect();
+    let returned = send(&server, "PATCH", "/api/v1/namespaces/default?dryRun=All", stricter).await;
+    let warnings: Vec<&str> =
+        returned.headers.get_all(WARNING).iter().filter_map(|value| value.to_str().ok()).collect();
     assert!(warnings.len() == 2 && warnings[1].contains("p: allowPrivilegeEscalation != false, "), "{warnings:?}");
     let wrong = json!({"metadata": {"labels": {"pod-security.kubernetes.io/audit-version": "1.2"}}});
     let refused = send(&server, "PATCH", "/api/v1/namespaces/default", wrong).await;
@@ -89,7 +90,7 @@ async fn a_namespace_says_what_its_pods_may() {
 
 #[tokio::test]
 async fn some_namespaces_stay() {
-    let server = alone().await;
+    let server = standalone().await;
     for (name, code) in [("default", 403), ("kube-system", 403), ("kube-public", 403), ("kube-node-lease", 200)] {
         let reply = ask(&server, "DELETE", &format!("/api/v1/namespaces/{name}"), &[], "").await;
         assert_eq!(reply.code, code, "{name}: {}", reply.body);
@@ -100,7 +101,7 @@ async fn some_namespaces_stay() {
 
 #[tokio::test]
 async fn pods_have_the_priority_of_their_class_and_nothing_of_their_own() {
-    let server = alone().await;
+    let server = standalone().await;
     let mut own = pod("p", json!({}));
     own["spec"]["priority"] = 7.into();
     let refused = send(&server, "POST", PODS, own.clone()).await;
@@ -121,8 +122,8 @@ async fn pods_have_the_priority_of_their_class_and_nothing_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_runtime_class_is_paid_for() {
-    let server = alone().await;
+async fn a_runtime_class_adds_its_overhead() {
+    let server = standalone().await;
     let class = json!({"metadata": {"name": "vm"}, "handler": "vm", "overhead": {"podFixed": {"cpu": "250m"}}});
     make(&server, "/apis/node.k8s.io/v1/runtimeclasses", class).await;
     let mut own = pod("p", json!({}));
@@ -135,7 +136,7 @@ async fn a_runtime_class_is_paid_for() {
 
 #[tokio::test]
 async fn claims_have_a_class_are_held_and_grow_where_they_may() {
-    let server = alone().await;
+    let server = standalone().await;
     let class = |name: &str, grows: bool| {
         json!({"metadata": {"name": name, "annotations": {"storageclass.kubernetes.io/is-default-class": (!grows).to_string()}},
             "provisioner": "p.io/p", "allowVolumeExpansion": grows})
@@ -167,7 +168,7 @@ async fn claims_have_a_class_are_held_and_grow_where_they_may() {
 
 #[tokio::test]
 async fn an_ingress_has_the_default_class_and_a_node_begins_tainted() {
-    let server = alone().await;
+    let server = standalone().await;
     let annotations = json!({"ingressclass.kubernetes.io/is-default-class": "true"});
     let class = json!({"metadata": {"name": "usual", "annotations": annotations}, "spec": {"controller": "a.io/b"}});
     make(&server, "/apis/networking.k8s.io/v1/ingressclasses", class).await;
@@ -181,7 +182,7 @@ async fn an_ingress_has_the_default_class_and_a_node_begins_tainted() {
 
 #[tokio::test]
 async fn classes_of_the_system_stay() {
-    let server = alone().await;
+    let server = standalone().await;
     let classes = "/apis/scheduling.k8s.io/v1/priorityclasses";
     let mut own = json!({"metadata": {"name": "system-node-critical"}, "value": 2_000_001_000});
     send(&server, "POST", classes, own.clone()).await;

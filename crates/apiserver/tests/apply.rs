@@ -21,12 +21,12 @@ fn web(env: &Value) -> Value {
 
 #[tokio::test]
 async fn a_document_says_what_it_is_and_each_item_once() {
-    let server = serve::alone().await;
+    let server = serve::standalone().await;
     let one = json!([{"name": "A", "value": "1"}]);
     let twice = json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
     let without = json!([{"value": "1"}]);
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"uid": "zz"}});
-    for (path, body, code, told) in [
+    for (path, body, code, returned) in [
         (
             WEB,
             web(&twice),
@@ -57,13 +57,13 @@ async fn a_document_says_what_it_is_and_each_item_once() {
         (MAP, map, 409, "uid mismatch: the provided object specified uid zz, and no existing object was found"),
     ] {
         let reply = apply(&server, path, "a", &body).await;
-        assert!(reply.code == code && reply.body.contains(told), "{body}: {} {}", reply.code, reply.body);
+        assert!(reply.code == code && reply.body.contains(returned), "{body}: {} {}", reply.code, reply.body);
     }
 }
 
 #[tokio::test]
-async fn who_applies_a_scale_owns_the_replicas() {
-    let server = serve::alone().await;
+async fn applying_a_scale_owns_the_replicas() {
+    let server = serve::standalone().await;
     let scale = format!("{WEB}/scale");
     assert_eq!(apply(&server, WEB, "a", &web(&json!([]))).await.code, 201);
     let three = json!({"metadata": {"name": "web"}, "spec": {"replicas": 3}});
@@ -79,13 +79,13 @@ async fn who_applies_a_scale_owns_the_replicas() {
     let owners: Vec<&Value> = object["metadata"]["managedFields"].as_array().expect("managers").iter().collect();
     let of = |name: &str| owners.iter().find(|owner| owner["manager"] == name);
     assert_eq!(of("sa").map(|owner| &owner["fieldsV1"]), Some(&json!({"f:spec": {"f:replicas": {}}})), "{object}");
-    assert!(of("sc").is_none(), "whoever lost all is gone: {object}");
+    assert!(of("sc").is_none(), "a manager without fields is removed: {object}");
     assert!(object["spec"]["template"]["spec"]["containers"].is_array(), "all else is as it was");
 }
 
 #[tokio::test]
-async fn what_nobody_owns_is_owned_again_once_somebody_applies() {
-    let server = serve::alone().await;
+async fn apply_restores_cleared_managed_fields() {
+    let server = serve::standalone().await;
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "b"}});
     assert_eq!(apply(&server, MAP, "a", &map).await.code, 201);
     let moved = ask(&server, "PATCH", MAP, &MERGE, r#"{"metadata":{"uid":"123"}}"#).await;
@@ -101,9 +101,9 @@ async fn what_nobody_owns_is_owned_again_once_somebody_applies() {
 }
 
 #[tokio::test]
-async fn kubectl_goes_from_its_own_apply_to_the_servers() {
+async fn kubectl_migrates_from_client_side_to_server_side_apply() {
     const LAST: &str = "kubectl.kubernetes.io/last-applied-configuration";
-    let server = serve::alone().await;
+    let server = serve::standalone().await;
     let config = |a: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m", "namespace": "default"}, "data": {"a": a, "b": "1"}});
     let mut made = config("1");
     made["metadata"]["annotations"] = json!({LAST: config("1").to_string()});
@@ -132,7 +132,7 @@ async fn kubectl_goes_from_its_own_apply_to_the_servers() {
 
 #[tokio::test]
 async fn owners_that_cannot_be_read_are_not_taken_over() {
-    let server = serve::alone().await;
+    let server = serve::standalone().await;
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "b"}});
     assert_eq!(apply(&server, MAP, "a", &map).await.code, 201);
     let good = json!({"manager": "x", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": {"f:data": {"f:a": {}}}});
@@ -162,8 +162,8 @@ async fn owners_that_cannot_be_read_are_not_taken_over() {
 }
 
 #[tokio::test]
-async fn writers_who_name_no_revision_all_get_their_turn() {
-    let server = serve::alone().await;
+async fn concurrent_unconditional_writes_all_succeed() {
+    let server = serve::standalone().await;
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}, "data": {"k": "v"}});
     let each = |number: usize| {
         let (server, map) = (&server, &map);

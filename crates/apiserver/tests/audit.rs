@@ -4,7 +4,7 @@ use crate::serve;
 use crate::serve::{ask, ask_as};
 use api::audit::Policy;
 use api::user::UserInfo;
-use apiserver::audit::sink::{Audit, Sink};
+use apiserver::audit::sink::{AuditConfig, Sink};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use bytes::Bytes;
@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 
 #[derive(Default)]
-struct Kept(Mutex<Vec<Value>>);
+struct RecordingSink(Mutex<Vec<Value>>);
 
-impl Sink for Kept {
+impl Sink for RecordingSink {
     fn take(&self, line: Bytes) -> bool {
         let event = serde_json::from_slice(&line).expect("an event is JSON");
         self.0.lock().expect("unpoisoned").push(event);
@@ -22,9 +22,9 @@ impl Sink for Kept {
     }
 }
 
-impl Kept {
+impl RecordingSink {
     /// The events since the last call, as `stage level verb name code`.
-    fn told(&self) -> Vec<String> {
+    fn summaries(&self) -> Vec<String> {
         let events = std::mem::take(&mut *self.0.lock().expect("unpoisoned"));
         let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
         let line = |event: &Value| {
@@ -46,28 +46,29 @@ impl Kept {
     }
 }
 
-async fn server(policy: &str) -> (ApiServer, Arc<Kept>) {
-    let kept = Arc::new(Kept::default());
+async fn server(policy: &str) -> (ApiServer, Arc<RecordingSink>) {
+    let recorded = Arc::new(RecordingSink::default());
     let policy = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: {policy}");
-    let audit = Audit { policy: Arc::new(Policy::parse(policy.as_bytes()).expect("a policy")), sink: kept.clone() };
+    let audit =
+        AuditConfig { policy: Arc::new(Policy::parse(policy.as_bytes()).expect("a policy")), sink: recorded.clone() };
     let server =
         ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::standalone()) });
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
-    kept.told();
-    (server, kept)
+    recorded.summaries();
+    (server, recorded)
 }
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 #[tokio::test]
-async fn the_policy_says_what_is_remembered() {
+async fn the_policy_selects_the_events() {
     let rules = r#"[
         {"level": "None", "resources": [{"group": "", "resources": ["namespaces"]}]},
         {"level": "RequestResponse", "verbs": ["create"], "omitStages": ["RequestReceived"]},
         {"level": "Request", "verbs": ["patch"], "omitStages": ["RequestReceived"]},
         {"level": "Metadata", "nonResourceURLs": ["/version"]},
         {"level": "Metadata", "resources": [{"group": ""}]}]"#;
-    let (server, kept) = server(rules).await;
+    let (server, recorded) = server(rules).await;
     let map = json!({"metadata": {"name": "a"}, "data": {"k": "v"}}).to_string();
     let made = ask(
         &server,
@@ -78,8 +79,8 @@ async fn the_policy_says_what_is_remembered() {
     )
     .await;
     assert_eq!((made.code, made.headers.get("audit-id").and_then(|id| id.to_str().ok())), (201, Some("mine")));
-    let event = kept.last();
-    assert_eq!(kept.told(), ["ResponseComplete RequestResponse create a 201"]);
+    let event = recorded.last();
+    assert_eq!(recorded.summaries(), ["ResponseComplete RequestResponse create a 201"]);
     assert_eq!(event["responseStatus"], json!({"metadata": {}, "code": 201}));
     assert_eq!(event["requestObject"]["data"]["k"], "v");
     assert_eq!(event["responseObject"]["metadata"]["name"], "a");
@@ -100,67 +101,67 @@ async fn the_policy_says_what_is_remembered() {
         "RequestReceived Metadata get /version null",
         "ResponseComplete Metadata get /version 200",
     ];
-    assert_eq!(kept.told(), want);
+    assert_eq!(recorded.summaries(), want);
 
     let patch = ["Content-Type: application/merge-patch+json"];
     ask(&server, "PATCH", &format!("{MAPS}/a"), &patch, r#"{"data": {"k": "w"}}"#).await;
     assert_eq!(
-        (&kept.last()["requestObject"]["data"]["k"], &kept.last()["responseObject"]),
+        (&recorded.last()["requestObject"]["data"]["k"], &recorded.last()["responseObject"]),
         (&json!("w"), &Value::Null)
     );
     let large = json!({"data": {"large": "x".repeat(300_000)}}).to_string();
     ask(&server, "PATCH", &format!("{MAPS}/a"), &patch, large).await;
-    assert_eq!(kept.last()["annotations"]["audit.k8s.io/truncated"], "true");
-    assert_eq!(kept.last()["requestObject"], Value::Null);
+    assert_eq!(recorded.last()["annotations"]["audit.k8s.io/truncated"], "true");
+    assert_eq!(recorded.last()["requestObject"], Value::Null);
 
     ask(&server, "GET", &format!("{MAPS}/none"), &[], "").await;
     let want = json!({"metadata": {}, "code": 404, "status": "Failure", "reason": "NotFound",
         "message": "configmaps \"none\" not found", "details": {"name": "none", "kind": "configmaps"}});
-    assert_eq!(kept.last()["responseStatus"], want);
+    assert_eq!(recorded.last()["responseStatus"], want);
     ask(&server, "DELETE", &format!("{MAPS}/a?dryRun=All"), &[], "").await;
-    assert_eq!(kept.last()["responseStatus"]["status"], "Success");
+    assert_eq!(recorded.last()["responseStatus"]["status"], "Success");
 
     let unnamed = json!({"metadata": {"name": "b"}}).to_string();
     let bob = ask_as(&server, Some(UserInfo::new("bob", &[])), "POST", MAPS, &[], unnamed).await;
-    assert_eq!((bob.code, &kept.last()["objectRef"]["name"]), (403, &Value::Null), "its body was not read");
+    assert_eq!((bob.code, &recorded.last()["objectRef"]["name"]), (403, &Value::Null), "its body was not read");
     let bob = ask_as(&server, Some(UserInfo::new("bob", &[])), "GET", &format!("{MAPS}/a"), &[], "").await;
-    assert_eq!((bob.code, &kept.last()["annotations"]["authorization.k8s.io/decision"]), (403, &json!("forbid")));
-    let status = &kept.last()["responseStatus"];
+    assert_eq!((bob.code, &recorded.last()["annotations"]["authorization.k8s.io/decision"]), (403, &json!("forbid")));
+    let status = &recorded.last()["responseStatus"];
     assert_eq!((&status["status"], &status["reason"]), (&json!("Failure"), &json!("Forbidden")));
     let message = status["message"].as_str().unwrap_or_default();
     assert!(message.starts_with("configmaps \"a\" is forbidden: User \"bob\" cannot get resource"), "{message}");
 }
 
 #[tokio::test]
-async fn what_is_done_within_pods_is_remembered_whatever_the_policy_says() {
-    let (server, kept) = server(r#"[{"level": "None"}]"#).await;
+async fn exec_is_audited_regardless_of_the_policy() {
+    let (server, recorded) = server(r#"[{"level": "None"}]"#).await;
     for path in ["exec?command=ls", "attach", "portforward", "log"] {
         ask(&server, "POST", &format!("/api/v1/namespaces/default/pods/p/{path}"), &[], "").await;
     }
-    let told = ["404", "404", "400"].map(|code| format!("ResponseComplete Metadata create p {code}"));
-    assert_eq!(kept.told(), told);
+    let summaries = ["404", "404", "400"].map(|code| format!("ResponseComplete Metadata create p {code}"));
+    assert_eq!(recorded.summaries(), summaries);
 }
 
 /// A sink that is full until it is notified.
 #[derive(Default)]
-struct Full(tokio::sync::Notify);
+struct FullSink(tokio::sync::Notify);
 
-impl Sink for Full {
+impl Sink for FullSink {
     fn take(&self, _: Bytes) -> bool {
         true
     }
 
-    fn room(&self) -> Option<futures::future::BoxFuture<'_, ()>> {
+    fn wait_for_capacity(&self) -> Option<futures::future::BoxFuture<'_, ()>> {
         Some(Box::pin(self.0.notified()))
     }
 }
 
 #[tokio::test]
-async fn a_full_sink_holds_back_what_is_remembered() {
-    let full = Arc::new(Full::default());
+async fn a_full_sink_delays_audited_requests() {
+    let full = Arc::new(FullSink::default());
     let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, verbs: [create]}]";
     let policy = Arc::new(Policy::parse(policy.as_bytes()).expect("a policy"));
-    let audit = Audit { policy, sink: full.clone() };
+    let audit = AuditConfig { policy, sink: full.clone() };
     let server =
         ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::standalone()) });
     assert_eq!(ask(&server, "GET", "/version", &[], "").await.code, 200);
@@ -172,8 +173,8 @@ async fn a_full_sink_holds_back_what_is_remembered() {
 }
 
 #[tokio::test]
-async fn a_watch_is_told_of_when_it_begins_and_when_it_ends() {
-    let (server, kept) = server(r#"[{"level": "Metadata", "verbs": ["watch"]}]"#).await;
+async fn a_watch_is_audited_at_its_start_and_end() {
+    let (server, recorded) = server(r#"[{"level": "Metadata", "verbs": ["watch"]}]"#).await;
     let watched = ask(&server, "GET", &format!("{MAPS}?watch=true&timeoutSeconds=1"), &[], "").await;
     assert_eq!(watched.code, 200);
     let want = [
@@ -181,12 +182,12 @@ async fn a_watch_is_told_of_when_it_begins_and_when_it_ends() {
         "ResponseStarted Metadata watch - 200",
         "ResponseComplete Metadata watch - 200",
     ];
-    assert_eq!(kept.told(), want);
+    assert_eq!(recorded.summaries(), want);
 }
 
 #[tokio::test]
 async fn metrics_have_the_names_of_kubernetes() {
-    let server = serve::alone().await;
+    let server = serve::standalone().await;
     for name in ["a", "b", "a"] {
         ask(&server, "POST", MAPS, &[], json!({"metadata": {"name": name}}).to_string()).await;
     }

@@ -24,7 +24,7 @@ async fn with_uids(server: &ApiServer, body: &str) -> String {
 
 #[tokio::test]
 async fn kubernetes_own_programs_get_what_they_ask() {
-    let server = serve::alone().await;
+    let server = serve::standalone().await;
     apiserver::bootstrap::publish_authority(&server, "the authority").await.expect("published");
     let (mut user, mut wrong, mut asked) = (None, Vec::new(), 0);
     for line in
@@ -70,6 +70,6 @@ async fn kubernetes_own_programs_get_what_they_ask() {
 }
 
 async fn said(response: apiserver::http::request::Response) -> String {
-    let (code, _, body) = serve::whole(response).await;
+    let (code, _, body) = serve::read_response(response).await;
     format!("{code} {}", String::from_utf8_lossy(&body))
 }

@@ -1,6 +1,6 @@
 //! Request sequences from Kubernetes' conformance tests and client-go that no other test covers.
 
-use crate::serve::{Reply, alone, ask, with_pod};
+use crate::serve::{Reply, ask, standalone, with_pod};
 use api::codec::protobuf::encode::Printer;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ fn definition() -> Value {
 
 #[tokio::test]
 async fn a_condition_without_its_key_is_no_reason_to_refuse() {
-    let server = alone().await;
+    let server = standalone().await;
     made(&server, DEFINITIONS, definition()).await;
     let patch = json!([{"op": "add", "path": "/status/conditions", "value": [{"message": "patched"}]}]);
     let patched = send(&server, "PATCH", &format!("{DEFINITIONS}/boats.sea.io/status"), "json-patch+json", patch).await;
@@ -45,7 +45,7 @@ async fn a_condition_without_its_key_is_no_reason_to_refuse() {
 
 #[tokio::test]
 async fn claims_and_their_templates_are_objects_as_any() {
-    let server = alone().await;
+    let server = standalone().await;
     let spec = json!({"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "c"}}]}});
     let template = json!({"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaimTemplate", "metadata": {"name": "t"},
         "spec": {"metadata": {"labels": {"a": "b"}}, "spec": spec}});
@@ -70,7 +70,7 @@ async fn claims_and_their_templates_are_objects_as_any() {
 
 #[tokio::test]
 async fn approving_and_status_bring_metadata_along() {
-    let server = alone().await;
+    let server = standalone().await;
     let key = rcgen::KeyPair::generate().expect("a key");
     let pem = rcgen::CertificateParams::default().serialize_request(&key).expect("a request").pem().expect("PEM");
     let body = json!({"metadata": {"name": "r"}, "spec": {"request": api::format::base64::encode(pem.as_bytes()),
@@ -110,7 +110,7 @@ async fn approving_and_status_bring_metadata_along() {
 
 #[tokio::test]
 async fn a_service_that_becomes_external_gives_its_address_back() {
-    let server = alone().await;
+    let server = standalone().await;
     for (name, kind) in [("inner", "ClusterIP"), ("outer", "NodePort")] {
         let ports = json!([{"port": 80, "protocol": "TCP"}]);
         let mut service =
@@ -133,7 +133,7 @@ async fn a_service_that_becomes_external_gives_its_address_back() {
 
 #[tokio::test]
 async fn events_are_selected_by_the_names_of_their_group() {
-    let server = alone().await;
+    let server = standalone().await;
     let events = "/apis/events.k8s.io/v1/namespaces/default/events";
     let event = json!({"metadata": {"name": "e"}, "eventTime": "2026-01-01T00:00:00.000000Z", "action": "a", "reason": "r", "type": "Normal",
         "reportingController": "test-controller", "reportingInstance": "i", "regarding": {"kind": "Pod", "name": "p", "namespace": "default"}});
@@ -153,8 +153,8 @@ async fn events_are_selected_by_the_names_of_their_group() {
 }
 
 #[tokio::test]
-async fn what_depends_on_a_job_stays_unless_it_is_said() {
-    let server = alone().await;
+async fn deleting_a_job_orphans_its_pods_by_default() {
+    let server = standalone().await;
     let (jobs, controllers) =
         ("/apis/batch/v1/namespaces/default/jobs", "/api/v1/namespaces/default/replicationcontrollers");
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}});
@@ -164,20 +164,20 @@ async fn what_depends_on_a_job_stays_unless_it_is_said() {
         [(jobs, json!({"template": template}), true), (controllers, json!({"template": always}), false)]
     {
         made(&server, path, json!({"metadata": {"name": "x"}, "spec": spec})).await;
-        let gone = ask(&server, "DELETE", &format!("{path}/x"), &[], "").await;
-        assert_eq!(gone.headers.get("warning").is_some(), warned, "{}", gone.body);
+        let deleted = ask(&server, "DELETE", &format!("{path}/x"), &[], "").await;
+        assert_eq!(deleted.headers.get("warning").is_some(), warned, "{}", deleted.body);
         let held = ask(&server, "GET", &format!("{path}/x"), &[], "").await.json();
         assert_eq!(held["metadata"]["finalizers"], json!(["orphan"]), "{held}");
         made(&server, path, json!({"metadata": {"name": "y"}, "spec": spec})).await;
-        let gone = ask(&server, "DELETE", &format!("{path}/y?propagationPolicy=Background"), &[], "").await;
-        assert!(gone.headers.get("warning").is_none());
+        let deleted = ask(&server, "DELETE", &format!("{path}/y?propagationPolicy=Background"), &[], "").await;
+        assert!(deleted.headers.get("warning").is_none());
         assert_eq!(ask(&server, "GET", &format!("{path}/y"), &[], "").await.code, 404);
     }
 }
 
 #[tokio::test]
 async fn users_of_what_is_deprecated_are_warned() {
-    let server = alone().await;
+    let server = standalone().await;
     for (path, warned) in
         [("/api/v1/endpoints", true), ("/api/v1/componentstatuses", true), ("/api/v1/services", false)]
     {
@@ -188,8 +188,8 @@ async fn users_of_what_is_deprecated_are_warned() {
 }
 
 #[tokio::test]
-async fn whoever_writes_what_has_no_effect_yet_is_warned() {
-    let server = alone().await;
+async fn unimplemented_fields_cause_a_warning() {
+    let server = standalone().await;
     let policy = json!({"metadata": {"name": "p"}, "spec": {"podSelector": {}}}).to_string();
     let path = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
     let reply = ask(&server, "POST", path, &["Content-Type: application/json"], policy.clone()).await;
@@ -200,7 +200,7 @@ async fn whoever_writes_what_has_no_effect_yet_is_warned() {
 }
 
 #[tokio::test]
-async fn a_pod_that_stands_nowhere_has_said_nothing() {
+async fn an_unscheduled_pod_has_an_empty_log() {
     let (server, _) = with_pod().await;
     let pod = json!({"metadata": {"name": "nowhere"}, "spec": {"terminationGracePeriodSeconds": -1, "containers": [{"name": "c", "image": "i"}]}});
     let pod = made(&server, "/api/v1/namespaces/default/pods", pod).await;
@@ -211,7 +211,7 @@ async fn a_pod_that_stands_nowhere_has_said_nothing() {
 
 #[tokio::test]
 async fn a_patch_that_makes_no_object_is_unprocessable() {
-    let server = alone().await;
+    let server = standalone().await;
     made(&server, CM, json!({"metadata": {"name": "a"}, "data": {"k": "v"}})).await;
     for (media, shown) in [("merge-patch+json", "\\\"data\\\":5"), ("strategic-merge-patch+json", "map[data:5]")] {
         let reply = send(&server, "PATCH", &format!("{CM}/a"), media, json!({"data": 5})).await;
@@ -240,7 +240,7 @@ fn field(number: u8, payload: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn empty_texts_that_go_sends_are_kept_where_they_say_something() {
-    let server = alone().await;
+    let server = standalone().await;
     // client-go's leader election releases a Lease by setting the holder to a pointer to an empty string.
     let meta = field(1, b"l");
     let lease = [field(1, &meta), field(2, &field(1, b""))].concat();
@@ -260,7 +260,7 @@ async fn empty_texts_that_go_sends_are_kept_where_they_say_something() {
 
 #[tokio::test]
 async fn a_default_of_zero_is_a_default_in_every_form() {
-    let server = alone().await;
+    let server = standalone().await;
     let definition = definition();
     let printer = Printer::of_kind("apiextensions.k8s.io/v1", "CustomResourceDefinition").expect("it is known");
     let json = serde_json::to_vec(&definition).expect("JSON");

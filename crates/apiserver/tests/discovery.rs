@@ -1,7 +1,7 @@
 //! Legacy and aggregated discovery, compared with Kubernetes' resource table; and the OpenAPI endpoints.
 
 use crate::serve;
-use crate::serve::{alone, ask, ask_as};
+use crate::serve::{ask, ask_as, standalone};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 const VERBS: &str = "create,delete,deletecollection,get,list,patch,update,watch";
 
 /// The expected legacy discovery entry of each resource and subresource, by group version and name.
-fn wanted() -> BTreeMap<(String, String), Value> {
+fn expected_resources() -> BTreeMap<(String, String), Value> {
     let (mut found, mut at) = (BTreeMap::new(), (String::new(), String::new(), false));
     let list = |text: &str| Value::from(text.split(',').filter(|word| *word != "-").collect::<Vec<_>>());
     for line in include_str!("discovery/resources.txt").lines().filter(|line| !line.starts_with('#')) {
@@ -59,18 +59,18 @@ const HASHES: [(&str, &str, &str); 7] = [
 
 #[tokio::test]
 async fn legacy_discovery_says_what_kubernetes_says() {
-    let server = alone().await;
-    let wanted = wanted();
+    let server = standalone().await;
+    let wanted = expected_resources();
     let mut versions: Vec<&str> = wanted.keys().map(|(version, _)| &**version).collect();
     versions.dedup();
     for version in versions {
         let root = if version.contains('/') { "/apis" } else { "/api" };
-        let told = get(&server, &format!("{root}/{version}"), "application/json").await.json();
-        assert_eq!((&told["kind"], &told["groupVersion"]), (&json!("APIResourceList"), &json!(version)));
-        let names: Vec<&str> = list(&told["resources"]).iter().filter_map(|entry| entry["name"].as_str()).collect();
+        let returned = get(&server, &format!("{root}/{version}"), "application/json").await.json();
+        assert_eq!((&returned["kind"], &returned["groupVersion"]), (&json!("APIResourceList"), &json!(version)));
+        let names: Vec<&str> = list(&returned["resources"]).iter().filter_map(|entry| entry["name"].as_str()).collect();
         assert!(names.is_sorted(), "{names:?}");
         let ours: BTreeMap<&str, &Value> =
-            list(&told["resources"]).iter().zip(names).map(|(entry, name)| (name, entry)).collect();
+            list(&returned["resources"]).iter().zip(names).map(|(entry, name)| (name, entry)).collect();
         let theirs = wanted.iter().filter(|((known, _), _)| known == version);
         for ((_, name), entry) in theirs.clone() {
             let mut here = (*ours.get(&**name).unwrap_or_else(|| panic!("{version} {name} is missing"))).clone();
@@ -88,11 +88,11 @@ async fn legacy_discovery_says_what_kubernetes_says() {
 
 #[tokio::test]
 async fn aggregated_discovery_says_the_same() {
-    let server = alone().await;
+    let server = standalone().await;
     for form in ["v2", "v2beta1"] {
         let accept =
             format!("application/json;g=apidiscovery.k8s.io;v={form};as=APIGroupDiscoveryList,application/json");
-        let mut told = BTreeMap::new();
+        let mut returned = BTreeMap::new();
         let mut groups = Vec::new();
         for path in ["/api", "/apis"] {
             let reply = get(&server, path, &accept).await;
@@ -112,7 +112,7 @@ async fn aggregated_discovery_says_the_same() {
                     let number = version["version"].as_str().expect("a version");
                     let version_of = if name.is_empty() { number.to_owned() } else { format!("{name}/{number}") };
                     for entry in list(&version["resources"]) {
-                        told.insert(
+                        returned.insert(
                             (version_of.clone(), entry["resource"].as_str().expect("a name").to_owned()),
                             entry.clone(),
                         );
@@ -121,9 +121,10 @@ async fn aggregated_discovery_says_the_same() {
             }
         }
         assert_eq!(groups[..4], ["", "apiregistration.k8s.io", "apps", "events.k8s.io"]);
-        for ((version, name), entry) in wanted() {
+        for ((version, name), entry) in expected_resources() {
             let plural = name.split('/').next().unwrap_or_default().to_owned();
-            let here = told.get(&(version.clone(), plural)).unwrap_or_else(|| panic!("{version} {name} is missing"));
+            let here =
+                returned.get(&(version.clone(), plural)).unwrap_or_else(|| panic!("{version} {name} is missing"));
             let kind = json!({"group": entry.get("group").unwrap_or(&json!("")), "version": entry.get("version").unwrap_or(&json!("")), "kind": entry["kind"]});
             if let Some((_, below)) = name.split_once('/') {
                 let sub =
@@ -165,7 +166,7 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 
 #[tokio::test]
 async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
-    let server = alone().await;
+    let server = standalone().await;
     let before = get(&server, "/openapi/v2", "application/json").await;
     let tag = before.headers["etag"].to_str().expect("text").to_owned();
     let same = ask(&server, "GET", "/openapi/v2", &[&format!("If-None-Match: {tag}")], "").await;
@@ -211,7 +212,7 @@ async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
 
 #[tokio::test]
 async fn openapi_v3_is_kept_by_its_hash() {
-    let server = alone().await;
+    let server = standalone().await;
     let index = get(&server, "/openapi/v3", "application/json").await.json();
     let url = index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().expect("served").to_owned();
     let reply = get(&server, &url, "application/json").await;
@@ -246,7 +247,7 @@ async fn openapi_v3_is_kept_by_its_hash() {
 }
 
 #[test]
-fn clients_are_told_where_the_member_is_reached() {
+fn discovery_has_the_address_of_the_member() {
     let known = apiserver::discovery::core_versions("10.0.0.1:6443");
     let want = serde_json::json!([{"clientCIDR": "0.0.0.0/0", "serverAddress": "10.0.0.1:6443"}]);
     assert_eq!(known["serverAddressByClientCIDRs"], want);

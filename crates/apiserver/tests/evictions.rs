@@ -1,6 +1,6 @@
 //! Evictions and PodDisruptionBudgets, including concurrent evictions against one budget.
 
-use crate::serve::{Reply, alone, ask};
+use crate::serve::{Reply, ask, standalone};
 use apiserver::server::ApiServer;
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -64,7 +64,7 @@ async fn budget(server: &ApiServer, spec: Value, counts: [i64; 3]) {
 
 #[tokio::test]
 async fn an_eviction_spends_and_ends_in_one_command() {
-    let server = alone().await;
+    let server = standalone().await;
     for name in ["p", "q"] {
         run(&server, name, true).await;
     }
@@ -98,7 +98,7 @@ async fn an_eviction_spends_and_ends_in_one_command() {
 
 #[tokio::test]
 async fn of_many_evictions_at_once_as_many_are_granted_as_are_allowed() {
-    let server = alone().await;
+    let server = standalone().await;
     let names = ["p1", "p2", "p3", "p4", "p5"];
     for name in names {
         run(&server, name, true).await;
@@ -115,7 +115,7 @@ async fn of_many_evictions_at_once_as_many_are_granted_as_are_allowed() {
 
 #[tokio::test]
 async fn what_was_lost_since_the_count_is_not_spent() {
-    let server = alone().await;
+    let server = standalone().await;
     for name in ["p", "q"] {
         run(&server, name, true).await;
     }
@@ -129,13 +129,13 @@ async fn what_was_lost_since_the_count_is_not_spent() {
 }
 
 #[tokio::test]
-async fn unhealthy_pods_go_by_their_policy() {
+async fn unhealthy_pods_are_evicted_according_to_the_policy() {
     for (policy, counts, want) in [
         (Value::Null, [2, 2, 0], 201),
         (json!("IfHealthyBudget"), [2, 3, 0], 429),
         (json!("AlwaysAllow"), [2, 3, 0], 201),
     ] {
-        let server = alone().await;
+        let server = standalone().await;
         run(&server, "p", true).await;
         run(&server, "q", true).await;
         run(&server, "ill", false).await;

@@ -1,7 +1,7 @@
 //! Replays requests that were recorded from kube-apiserver 1.28 and compares the responses. Generated values (uids,
 //! revisions, times, names) are ignored. Every remaining difference must be listed with its reason.
 
-use crate::serve::{Reply, alone, ask, ask_as};
+use crate::serve::{Reply, ask, ask_as, standalone};
 use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use serde_json::Value;
@@ -63,11 +63,11 @@ struct Exchange {
 
 /// Maps the recorded cluster's generated values to this cluster's.
 #[derive(Default)]
-struct Given {
+struct GeneratedValues {
     known: BTreeMap<String, String>,
 }
 
-impl Given {
+impl GeneratedValues {
     /// Replaces recorded generated values with this cluster's.
     fn translate(&self, text: &str) -> String {
         let mut known: Vec<_> = self.known.iter().collect();
@@ -83,7 +83,7 @@ impl Given {
                 for (name, theirs) in theirs.iter_mut() {
                     let Some(ours) = ours.get_mut(name) else { continue };
                     let generated = name == "name" && ours.as_str().is_some_and(|name| name.starts_with("gn-"));
-                    if generated || GIVEN.contains(&name.as_str()) && same_form(theirs, ours) {
+                    if generated || GENERATED_FIELDS.contains(&name.as_str()) && same_form(theirs, ours) {
                         self.note(name, theirs, ours);
                     } else {
                         self.learn(theirs, ours);
@@ -118,7 +118,7 @@ fn same_form(theirs: &Value, ours: &Value) -> bool {
 }
 
 /// Fields with generated values.
-const GIVEN: [&str; 13] = [
+const GENERATED_FIELDS: [&str; 13] = [
     "uid",
     "resourceVersion",
     "continue",
@@ -144,7 +144,7 @@ fn values(text: &str) -> Vec<Value> {
 }
 
 /// Whether the recording truncated the body.
-fn cut(exchange: &Exchange) -> bool {
+fn is_truncated(exchange: &Exchange) -> bool {
     exchange.response.len() % 100 == 0 && values(&exchange.response)[0].is_string()
 }
 
@@ -183,7 +183,7 @@ async fn as_controllers_do(server: &ApiServer) {
     assert_eq!(made.code, 201, "{}", made.body);
 }
 
-fn compare(exchange: &Exchange, reply: &Reply, given: &mut Given) -> Vec<String> {
+fn compare(exchange: &Exchange, reply: &Reply, given: &mut GeneratedValues) -> Vec<String> {
     let mut found = Vec::new();
     if exchange.status != reply.code {
         found.push(format!("status: {} is {} here: {}", exchange.status, reply.code, reply.body));
@@ -197,7 +197,7 @@ fn compare(exchange: &Exchange, reply: &Reply, given: &mut Given) -> Vec<String>
             found.push(format!("header {name}: {theirs:?} is {ours:?} here"));
         }
     }
-    if cut(exchange) {
+    if is_truncated(exchange) {
         return found;
     }
     let (mut theirs, mut ours) = (Value::from(values(&exchange.response)), Value::from(values(&reply.body)));
@@ -208,9 +208,9 @@ fn compare(exchange: &Exchange, reply: &Reply, given: &mut Given) -> Vec<String>
 
 #[tokio::test]
 async fn every_recorded_exchange_goes_as_recorded() {
-    let server = alone().await;
+    let server = standalone().await;
     let text = include_str!("golden/exchanges.jsonl");
-    let (mut given, mut wrong, mut differing) = (Given::default(), Vec::new(), Vec::new());
+    let (mut given, mut wrong, mut differing) = (GeneratedValues::default(), Vec::new(), Vec::new());
     for (number, line) in text.lines().enumerate() {
         let exchange: Exchange = serde_json::from_str(line).unwrap_or_else(|why| panic!("line {number}: {why}"));
         let mut headers: Vec<String> = exchange.accept.iter().map(|accept| format!("Accept: {accept}")).collect();

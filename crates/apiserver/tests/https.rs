@@ -3,7 +3,7 @@
 
 use crate::serve;
 use crate::serve::clock::with_clock;
-use apiserver::streams::nodes::What;
+use apiserver::streams::nodes::StreamKind;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
 use rustls_pki_types::pem::PemObject as _;
@@ -48,8 +48,8 @@ async fn raw(https: &serve::Https, known: bool, bytes: &[u8], time: Duration) ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_do_no_harm() {
-    let https = serve::https(serve::alone().await).await;
+async fn malformed_requests_do_no_harm() {
+    let https = serve::https(serve::standalone().await).await;
     let mut plain = tokio::net::TcpStream::connect(https.server.address()).await.expect("it connects");
     plain.write_all(b"GET / HTTP/1.1\r\n\r\n\0\0\0").await.expect("written");
     drop(plain);
@@ -102,7 +102,7 @@ async fn strangers_do_no_harm() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_too_large_is_said_to_be_so_over_every_http() {
-    let https = serve::https(serve::alone().await).await;
+    let https = serve::https(serve::standalone().await).await;
     let directory = https.directory.path().to_owned();
     std::fs::write(directory.join("large"), "x".repeat(5_000_000)).expect("written");
     let url = format!("https://localhost:{}/api/v1/namespaces", https.server.address().port());
@@ -161,16 +161,19 @@ async fn logs_and_commands_reach_the_node() {
     assert_eq!((channels[1].0, &status["details"]["causes"][0]["message"]), (3, &serde_json::json!("7")));
     let asked = asked.lock().expect("unpoisoned").clone();
     assert!(
-        matches!(&asked[0].what, What::Logs { follow: true, tail_lines: Some(5), container, .. } if container == "c"),
+        matches!(&asked[0].what, StreamKind::Logs { follow: true, tail_lines: Some(5), container, .. } if container == "c"),
         "{asked:?}"
     );
-    assert!(matches!(&asked[1].what, What::Exec { stdin: true, command, .. } if *command == ["fail"]), "{asked:?}");
+    assert!(
+        matches!(&asked[1].what, StreamKind::Exec { stdin: true, command, .. } if *command == ["fail"]),
+        "{asked:?}"
+    );
     https.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_sends_its_head_at_once_and_ends_with_the_server() {
-    let https = serve::https(serve::alone().await).await;
+    let https = serve::https(serve::standalone().await).await;
     let mut stream = tls(&https, true).await;
     let path = "/api/v1/namespaces/default/configmaps?watch=1";
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).await.expect("written");
@@ -185,7 +188,7 @@ async fn a_watch_sends_its_head_at_once_and_ends_with_the_server() {
 /// A stopping server completes requests in flight and accepts no new connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_in_flight_is_answered_before_the_end() {
-    let https = serve::https(serve::alone().await).await;
+    let https = serve::https(serve::standalone().await).await;
     let address = https.server.address();
     let mut stream = tls(&https, true).await;
     let body = r#"{"metadata": {"name": "late"}}"#;
@@ -210,7 +213,7 @@ async fn what_is_in_flight_is_answered_before_the_end() {
 fn idle_connections_end() {
     const WATCH: &[u8] = b"GET /api/v1/configmaps?watch=1 HTTP/1.1\r\nHost: x\r\n\r\n";
     with_clock(async |clock| {
-        let https = serve::https(serve::alone().await).await;
+        let https = serve::https(serve::standalone().await).await;
         for (sent, ends) in [
             (&b""[..], true),
             (b"PRI * HTT", true),
@@ -225,8 +228,11 @@ fn idle_connections_end() {
             while !ended && waited < Duration::from_secs(600) {
                 // The server looks at the clock between two steps.
                 let read = async { while stream.read(&mut [0; 1_024]).await.is_ok_and(|read| read > 0) {} };
-                ended = matches!(select(std::pin::pin!(read), std::pin::pin!(clock.breath())).await, Either::Left(_));
-                clock.pass(Duration::from_secs(10));
+                ended = matches!(
+                    select(std::pin::pin!(read), std::pin::pin!(clock.yield_to_server())).await,
+                    Either::Left(_)
+                );
+                clock.advance(Duration::from_secs(10));
                 waited += Duration::from_secs(10);
             }
             assert_eq!(ended, ends, "{:?} after {waited:?}", String::from_utf8_lossy(sent));

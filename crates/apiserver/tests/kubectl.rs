@@ -91,7 +91,7 @@ async fn transcript(name: &str) {
     let text = std::fs::read_to_string(&path).expect("a transcript");
     for version in KUBECTLS {
         let kubectl = kubectl(version);
-        let https = serve::https(serve::alone().await).await;
+        let https = serve::https(serve::standalone().await).await;
         let mut lines = text.lines().filter(|line| !line.starts_with('#')).peekable();
         while let Some(line) = lines.next() {
             let Some(command) = line.strip_prefix("$ ") else { continue };

@@ -2,7 +2,7 @@
 //! covers the total body size.
 
 use crate::serve;
-use crate::serve::{alone, ask};
+use crate::serve::{ask, standalone};
 use api::limits::JSON_DEPTH_MAX;
 use serde_json::{Value, json};
 
@@ -98,19 +98,19 @@ fn rows() -> Vec<Row> {
 
 #[tokio::test]
 async fn what_is_too_much_is_refused_and_said() {
-    let api = alone().await;
+    let api = standalone().await;
     assert_eq!(ask(&api, "POST", MAPS, &[], map(json!({"name": "a"}), json!({}))).await.code, 201);
     let mut wrong = Vec::new();
     for (method, what, path, header, body, code, says) in rows() {
         let headers: Vec<&str> = Some(header).filter(|header| !header.is_empty()).into_iter().collect();
         let size = body.len();
         let reply = ask(&api, method, &path, &headers, body).await;
-        let told = &reply.body[..reply.body.len().min(400)];
+        let returned = &reply.body[..reply.body.len().min(400)];
         if reply.code != code || !reply.body.contains(says) {
-            wrong.push(format!("{what} of {size} bytes: {} {told}, and should be {code} {says}", reply.code));
+            wrong.push(format!("{what} of {size} bytes: {} {returned}, and should be {code} {says}", reply.code));
         }
         if code >= 400 && reply.json()["kind"] != "Status" {
-            wrong.push(format!("{what}: no Status: {told}"));
+            wrong.push(format!("{what}: no Status: {returned}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -118,8 +118,8 @@ async fn what_is_too_much_is_refused_and_said() {
 
 /// The number of reported unknown fields and the size of the warnings are limited as in Kubernetes.
 #[tokio::test]
-async fn complaints_have_an_end() {
-    let api = alone().await;
+async fn unknown_field_warnings_are_limited() {
+    let api = standalone().await;
     let members: Vec<String> = (0..500).map(|at| format!(r#""m{at}":0"#)).collect();
     let body = format!(r#"{{"metadata":{{"name":"c"}},{}}}"#, members.join(","));
     let strict = ask(&api, "POST", &format!("{MAPS}?fieldValidation=Strict"), &[], body.clone()).await;
@@ -143,7 +143,7 @@ fn depth_fits_the_stack() {
 }
 
 async fn deepest() {
-    let server = alone().await;
+    let server = standalone().await;
     let free = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     let kind = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "wells.rutter.dev"},
         "spec": {"group": "rutter.dev", "scope": "Namespaced", "names": {"plural": "wells", "kind": "Well"},
@@ -193,7 +193,7 @@ async fn deepest() {
 
 /// Built-in kinds with arbitrary nesting: CustomResourceDefinition schemas and ControllerRevision data.
 async fn deep_built_in() {
-    let server = alone().await;
+    let server = standalone().await;
     let definition = |levels: usize| {
         let schema =
             r#"{"type":"object","properties":{"a":"#.repeat(levels) + r#"{"type":"string"}"# + &"}}".repeat(levels);
@@ -248,5 +248,5 @@ async fn code_of(server: &apiserver::server::ApiServer, path: &str, headers: &[(
         user: Some(api::user::UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
-    serve::whole(server.handle(request).await).await.0
+    serve::read_response(server.handle(request).await).await.0
 }

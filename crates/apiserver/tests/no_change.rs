@@ -1,6 +1,6 @@
 //! A no-op write changes neither the object's revision nor the cluster's, for every write verb.
 
-use crate::serve::{Reply, alone, ask};
+use crate::serve::{Reply, ask, standalone};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -72,8 +72,8 @@ async fn written(api: &ApiServer, path: &str, live: &Value, config: &Value) -> V
 }
 
 #[tokio::test]
-async fn what_changes_nothing_moves_nothing() {
-    let api = alone().await;
+async fn a_no_op_write_creates_no_revision() {
+    let api = standalone().await;
     let mut wrong = Vec::new();
     let objects = objects();
     assert!(objects.len() > 15, "kinds of objects");

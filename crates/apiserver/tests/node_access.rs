@@ -1,6 +1,6 @@
 //! Table tests of the Node authorizer and NodeRestriction, through the API.
 
-use crate::serve::{Reply, alone, ask, ask_as};
+use crate::serve::{Reply, ask, ask_as, standalone};
 use api::user::{AGENT, NODES, UserInfo};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ fn pod(name: &str, node: &str, volumes: Value) -> Value {
 
 /// Two nodes with one pod each, and the objects that the pods refer to.
 async fn cluster() -> ApiServer {
-    let server = alone().await;
+    let server = standalone().await;
     for name in ["n1", "n2"] {
         admin(&server, "POST", NODE_PATH, json!({"metadata": {"name": name}})).await;
         let account = json!({"metadata": {"name": format!("account-{name}")}});
@@ -144,8 +144,8 @@ async fn a_node_reads_what_its_pods_refer_to() {
         if why.is_empty() {
             assert_eq!(reply.code, 200, "{path}: {}", reply.body);
         } else {
-            let told = reply.json()["message"].as_str().unwrap_or_default().to_owned();
-            assert!(reply.code == 403 && told.contains(why), "{path}: {} {told}", reply.code);
+            let returned = reply.json()["message"].as_str().unwrap_or_default().to_owned();
+            assert!(reply.code == 403 && returned.contains(why), "{path}: {} {returned}", reply.code);
         }
     }
     let stranger = UserInfo::new("system:node:n1", &[]);
@@ -165,7 +165,7 @@ fn mirror(change: impl FnOnce(&mut Value), uid: &Value) -> Value {
 /// Node.
 #[tokio::test]
 async fn an_agent_makes_no_node_over_https() {
-    let server = alone().await;
+    let server = standalone().await;
     let mut agent = node("n1");
     agent.extra.insert(AGENT.into(), vec!["link".into()]);
     let object = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
@@ -297,12 +297,12 @@ async fn a_node_writes_itself_and_its_pods() {
     ];
     for (method, path, body, code, why) in table {
         let reply = by(&server, &one, method, &path, &body).await;
-        let told = if why.is_empty() {
+        let returned = if why.is_empty() {
             String::new()
         } else {
             reply.json()["message"].as_str().unwrap_or_default().to_owned()
         };
-        assert!(reply.code == code && told.contains(why), "{method} {path} {body}: {} {}", reply.code, reply.body);
+        assert!(reply.code == code && returned.contains(why), "{method} {path} {body}: {} {}", reply.code, reply.body);
     }
     let three = node("n3");
     let refused = by(&server, &three, "POST", NODE_PATH, &named("n3", "kubernetes.io/x")).await;
@@ -365,8 +365,8 @@ async fn a_node_makes_only_mirrors_of_what_it_runs() {
     ];
     for (change, why) in table {
         let reply = by(&server, &one, "POST", PODS, &mirror(change, &uid)).await;
-        let told = reply.json()["message"].as_str().unwrap_or_default().to_owned();
-        assert!(reply.code == 403 && told.contains(why), "{why}: {} {told}", reply.code);
+        let returned = reply.json()["message"].as_str().unwrap_or_default().to_owned();
+        assert!(reply.code == 403 && returned.contains(why), "{why}: {} {returned}", reply.code);
     }
     let made = by(&server, &one, "POST", PODS, &mirror(|_| {}, &uid)).await;
     assert_eq!(made.code, 201, "{}", made.body);

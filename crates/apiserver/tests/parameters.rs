@@ -1,7 +1,7 @@
 //! Every query parameter that changes a request's meaning must be honoured or rejected. Each parameter in the OpenAPI
 //! document needs a row in the tables here, or a reason why it has none.
 
-use crate::serve::{Reply, alone, ask, with_pod};
+use crate::serve::{Reply, ask, standalone, with_pod};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ const TABLE: &str = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io";
 
 /// A server with config maps `a` to `d`, of which `a` and `b` have the label `l=1`, and a deployment of two.
 async fn world() -> ApiServer {
-    let api = alone().await;
+    let api = standalone().await;
     for (name, label) in [("a", "1"), ("b", "1"), ("c", "2"), ("d", "2")] {
         let map =
             json!({"metadata": {"name": name, "labels": {"l": label}, "finalizers": ["x/y"]}, "data": {"k": "v"}});
@@ -313,7 +313,7 @@ fn reads() -> Vec<Row> {
     ]
 }
 
-async fn held(api: &ApiServer, rows: Vec<Row>) -> Vec<String> {
+async fn check_rows(api: &ApiServer, rows: Vec<Row>) -> Vec<String> {
     let mut wrong = Vec::new();
     for Row { method, path, header, body, code, says, harmless } in rows {
         let before = state(api).await;
@@ -332,9 +332,9 @@ async fn held(api: &ApiServer, rows: Vec<Row>) -> Vec<String> {
 #[tokio::test]
 async fn parameters_are_honoured_or_refused() {
     let api = world().await;
-    let mut wrong = held(&api, writes()).await;
-    wrong.extend(held(&api, deletes()).await);
-    wrong.extend(held(&api, reads()).await);
+    let mut wrong = check_rows(&api, writes()).await;
+    wrong.extend(check_rows(&api, deletes()).await);
+    wrong.extend(check_rows(&api, reads()).await);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -353,10 +353,10 @@ async fn a_collection_is_deleted_as_far_as_its_page() {
     }
     let first = ask(&api, "GET", &format!("{MAPS}?limit=1"), &[], "").await.json();
     let next = first["metadata"]["continue"].as_str().expect("there is more");
-    let gone = ask(&api, "DELETE", &format!("{MAPS}?limit=1&continue={next}"), &[], "").await;
-    assert_eq!((gone.code, names(&gone)), (200, vec!["b".to_owned()]));
-    let gone = ask(&api, "DELETE", &format!("{MAPS}?limit=1&resourceVersion=0"), &[], "").await;
-    assert_eq!((gone.code, names(&gone)), (200, vec!["a".to_owned()]));
+    let deleted = ask(&api, "DELETE", &format!("{MAPS}?limit=1&continue={next}"), &[], "").await;
+    assert_eq!((deleted.code, names(&deleted)), (200, vec!["b".to_owned()]));
+    let deleted = ask(&api, "DELETE", &format!("{MAPS}?limit=1&resourceVersion=0"), &[], "").await;
+    assert_eq!((deleted.code, names(&deleted)), (200, vec!["a".to_owned()]));
     assert_eq!(names(&ask(&api, "GET", MAPS, &[], "").await), ["c", "d"]);
 }
 
@@ -388,15 +388,17 @@ async fn parameters_of_pods_are_honoured_or_refused() {
         row("POST", &binding, "", r#"{"metadata":{"labels":{"a":5}},"target":{"name":"n1"}}"#, 400, "labels"),
         row("POST", &format!("{binding}?dryRun=Some"), "", r#"{"target":{"name":"n1"}}"#, 422, "dryRun"),
     ];
-    let wrong = held(&api, rows).await;
+    let wrong = check_rows(&api, rows).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert_eq!(
         ask(&api, "GET", &format!("{PODS}/p"), &[], "").await.json()["metadata"]["deletionTimestamp"],
         Value::Null
     );
     let asked = format!("{:?}", asked.lock().expect("unpoisoned"));
-    for told in ["follow: true", "previous: true", "timestamps: true", "tail_lines: Some(3)", "limit_bytes: Some(9)"] {
-        assert!(asked.contains(told), "{told}: {asked}");
+    for documented in
+        ["follow: true", "previous: true", "timestamps: true", "tail_lines: Some(3)", "limit_bytes: Some(9)"]
+    {
+        assert!(asked.contains(documented), "{documented}: {asked}");
     }
 }
 
@@ -412,27 +414,27 @@ const WITHOUT_A_ROW: [(&str, &str); 4] = [
 ];
 
 #[tokio::test]
-async fn every_parameter_that_is_told_of_is_looked_at() {
-    let api = alone().await;
-    let mut told = BTreeSet::new();
+async fn every_documented_parameter_is_tested() {
+    let api = standalone().await;
+    let mut documented = BTreeSet::new();
     for document in ["api/v1", "apis/apps/v1"] {
         let document = ask(&api, "GET", &format!("/openapi/v3/{document}"), &[], "").await.json();
-        parameters(&document["paths"], &mut told);
+        parameters(&document["paths"], &mut documented);
     }
-    assert!(told.len() > 15, "{told:?}");
+    assert!(documented.len() > 15, "{documented:?}");
     let rows: String = [writes(), deletes(), reads()].into_iter().flatten().map(|row| row.path + " ").collect();
     let own = include_str!("parameters.rs");
-    for name in told {
+    for name in documented {
         let known = rows.contains(&format!("{name}=")) || own.contains(&format!("{name}="));
         assert!(known || WITHOUT_A_ROW.iter().any(|(without, _)| *without == name), "{name} has no row");
     }
 }
 
-fn parameters(paths: &Value, told: &mut BTreeSet<String>) {
+fn parameters(paths: &Value, documented: &mut BTreeSet<String>) {
     for item in paths.as_object().into_iter().flatten().flat_map(|(_, item)| item.as_object().into_iter().flatten()) {
         let (of_path, of_verb) = (item.1.as_array(), item.1["parameters"].as_array());
         for parameter in of_path.into_iter().chain(of_verb).flatten().filter(|parameter| parameter["in"] == "query") {
-            told.insert(parameter["name"].as_str().expect("a name").to_owned());
+            documented.insert(parameter["name"].as_str().expect("a name").to_owned());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Property tests over random histories and selectors: a list plus a watch from its revision equals the current list;
 //! the pages of a list add up to the whole list; past revisions read as they were.
 
-use crate::serve::{alone, ask};
+use crate::serve::{ask, standalone};
 use api::user::UserInfo;
 use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
@@ -29,7 +29,7 @@ const SELECTIONS: [&str; 12] = [
 ];
 
 #[derive(Clone, Debug)]
-enum Deed {
+enum Action {
     Create { labels: Value },
     Label { labels: Value },
     Phase(&'static str),
@@ -38,40 +38,42 @@ enum Deed {
 }
 
 /// Random actions, each with the namespace and name of its pod.
-fn deeds() -> impl Strategy<Value = Vec<(usize, usize, Deed)>> {
+fn actions() -> impl Strategy<Value = Vec<(usize, usize, Action)>> {
     let value = prop_oneof![Just(Value::Null), Just(json!("1")), Just(json!("2")), Just(json!(""))];
     let labels = (value.clone(), value).prop_map(|(a, b)| json!({"a": a, "b": b}));
-    let deed = prop_oneof![
-        4 => labels.clone().prop_map(|labels| Deed::Create { labels }),
-        4 => labels.prop_map(|labels| Deed::Label { labels }),
-        2 => prop_oneof![Just("Running"), Just("Pending")].prop_map(Deed::Phase),
-        2 => Just(Deed::Delete),
-        1 => prop_oneof![Just("a%3D1"), Just("!b")].prop_map(Deed::DeleteSelected),
+    let action = prop_oneof![
+        4 => labels.clone().prop_map(|labels| Action::Create { labels }),
+        4 => labels.prop_map(|labels| Action::Label { labels }),
+        2 => prop_oneof![Just("Running"), Just("Pending")].prop_map(Action::Phase),
+        2 => Just(Action::Delete),
+        1 => prop_oneof![Just("a%3D1"), Just("!b")].prop_map(Action::DeleteSelected),
     ];
-    proptest::collection::vec((0..NAMESPACES.len(), 0..4_usize, deed), 1..24)
+    proptest::collection::vec((0..NAMESPACES.len(), 0..4_usize, action), 1..24)
 }
 
-async fn act(api: &ApiServer, (namespace, name, deed): &(usize, usize, Deed)) {
+async fn act(api: &ApiServer, (namespace, name, action): &(usize, usize, Action)) {
     let all = format!("/api/v1/namespaces/{}/pods", NAMESPACES[*namespace]);
     let one = format!("{all}/p{name}");
-    let reply = match deed {
-        Deed::Create { labels } => {
+    let reply = match action {
+        Action::Create { labels } => {
             let mut labels = labels.clone();
             labels.as_object_mut().expect("labels").retain(|_, value| !value.is_null());
             let pod = json!({"metadata": {"name": format!("p{name}"), "labels": labels},
                 "spec": {"containers": [{"name": "c", "image": "i"}]}});
             ask(api, "POST", &all, &[], pod.to_string()).await
         }
-        Deed::Label { labels } => {
+        Action::Label { labels } => {
             ask(api, "PATCH", &one, &MERGE, json!({"metadata": {"labels": labels}}).to_string()).await
         }
-        Deed::Phase(phase) => {
+        Action::Phase(phase) => {
             ask(api, "PATCH", &format!("{one}/status"), &MERGE, json!({"status": {"phase": phase}}).to_string()).await
         }
-        Deed::Delete => ask(api, "DELETE", &one, &[], "").await,
-        Deed::DeleteSelected(selector) => ask(api, "DELETE", &format!("{all}?labelSelector={selector}"), &[], "").await,
+        Action::Delete => ask(api, "DELETE", &one, &[], "").await,
+        Action::DeleteSelected(selector) => {
+            ask(api, "DELETE", &format!("{all}?labelSelector={selector}"), &[], "").await
+        }
     };
-    assert!(matches!(reply.code, 200 | 201 | 404 | 409), "{deed:?}: {} {}", reply.code, reply.body);
+    assert!(matches!(reply.code, 200 | 201 | 404 | 409), "{action:?}: {} {}", reply.code, reply.body);
 }
 
 /// A list's revision, and its objects by namespace and name.
@@ -97,7 +99,7 @@ async fn list(api: &ApiServer, path: &str) -> List {
 }
 
 /// The events that a watch has available now.
-async fn told(api: &ApiServer, path: &str) -> Vec<Value> {
+async fn watch_events(api: &ApiServer, path: &str) -> Vec<Value> {
     let request = Request {
         method: hyper::Method::GET,
         uri: path.parse().expect("a path"),
@@ -106,16 +108,16 @@ async fn told(api: &ApiServer, path: &str) -> Vec<Value> {
         user: Some(UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
-    let Content::Pieces(mut pieces) = api.handle(request).await.content else { panic!("{path} is no watch") };
+    let Content::Chunks(mut chunks) = api.handle(request).await.content else { panic!("{path} is no watch") };
     let mut text = Vec::new();
-    while let Some(Some(piece)) = pieces.next().now_or_never() {
-        text.extend_from_slice(&piece);
+    while let Some(Some(chunk)) = chunks.next().now_or_never() {
+        text.extend_from_slice(&chunk);
     }
     serde_json::Deserializer::from_slice(&text).into_iter().map(|frame| frame.expect("a frame")).collect()
 }
 
 /// Applies watch events to a list as an informer would, and checks that each event is consistent with the state so far.
-fn followed(path: &str, (mut at, mut objects): List, frames: Vec<Value>) -> BTreeMap<String, Value> {
+fn apply_events(path: &str, (mut at, mut objects): List, frames: Vec<Value>) -> BTreeMap<String, Value> {
     for frame in frames {
         let object = &frame["object"];
         let had = match frame["type"].as_str().expect("a type") {
@@ -146,8 +148,8 @@ async fn pages_join(api: &ApiServer, path: &str, limit: usize, whole: &List) {
             assert_eq!(count as u64 + left, whole.1.len() as u64, "{path}: what remains is counted");
         }
         // Write between the pages.
-        act(api, &(0, 3, Deed::Create { labels: json!({"a": "1"}) })).await;
-        act(api, &(0, 3, Deed::Delete)).await;
+        act(api, &(0, 3, Action::Create { labels: json!({"a": "1"}) })).await;
+        act(api, &(0, 3, Action::Delete)).await;
         match page["metadata"]["continue"].as_str() {
             Some(next) => continuing = next.to_owned(),
             None => break,
@@ -156,30 +158,30 @@ async fn pages_join(api: &ApiServer, path: &str, limit: usize, whole: &List) {
     assert_eq!((joined.len(), count, &joined), (whole.1.len(), count, &whole.1), "{path} by {limit}");
 }
 
-async fn holds(deeds: Vec<(usize, usize, Deed)>, limit: usize) {
-    let api = alone().await;
+async fn holds(actions: Vec<(usize, usize, Action)>, limit: usize) {
+    let api = standalone().await;
     let mut lists: Vec<Vec<List>> = Vec::new();
-    for deed in &deeds {
+    for action in &actions {
         let mut now = Vec::new();
         for path in SELECTIONS {
             now.push(list(&api, path).await);
         }
         lists.push(now);
-        act(&api, deed).await;
+        act(&api, action).await;
     }
     for (at, path) in SELECTIONS.iter().enumerate() {
         let now = list(&api, path).await;
         for before in lists.iter().map(|lists| &lists[at]) {
-            let frames = told(&api, &format!("{path}&watch=1&resourceVersion={}", before.0)).await;
-            assert_eq!(followed(path, before.clone(), frames), now.1, "{path} from {}", before.0);
+            let frames = watch_events(&api, &format!("{path}&watch=1&resourceVersion={}", before.0)).await;
+            assert_eq!(apply_events(path, before.clone(), frames), now.1, "{path} from {}", before.0);
             let past = list(&api, &format!("{path}&resourceVersion={}&resourceVersionMatch=Exact", before.0)).await;
             assert_eq!(&past, before, "{path}: the past is as it was");
         }
         let all = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
-        let mut frames = told(&api, &format!("{path}&watch=1&{all}")).await;
+        let mut frames = watch_events(&api, &format!("{path}&watch=1&{all}")).await;
         let mark = frames.pop().expect("a mark");
         assert_eq!((mark["type"].as_str(), revision(&mark["object"])), (Some("BOOKMARK"), now.0), "{path}");
-        assert_eq!(followed(path, (0, BTreeMap::new()), sorted(frames)), now.1, "{path} from nothing");
+        assert_eq!(apply_events(path, (0, BTreeMap::new()), sorted(frames)), now.1, "{path} from nothing");
         pages_join(&api, path, limit, &now).await;
     }
 }
@@ -193,8 +195,8 @@ fn sorted(mut frames: Vec<Value>) -> Vec<Value> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
-    fn a_list_and_a_watch_from_it_give_the_list_now(deeds in deeds(), limit in 1..4_usize) {
+    fn a_list_and_a_watch_from_it_give_the_list_now(actions in actions(), limit in 1..4_usize) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        runtime.block_on(holds(deeds, limit));
+        runtime.block_on(holds(actions, limit));
     }
 }

@@ -1,6 +1,6 @@
 //! Protobuf responses for every verb, decoded here by field number.
 
-use crate::serve::{alone, ask, whole, with_pod};
+use crate::serve::{ask, read_response, standalone, with_pod};
 use api::codec::protobuf::parse;
 use api::user::UserInfo;
 use apiserver::http::request::Request;
@@ -36,7 +36,7 @@ async fn send(server: &ApiServer, method: &str, path: &str, accept: &str, conten
         user: Some(UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
-    let (code, headers, body) = whole(server.handle(request).await).await;
+    let (code, headers, body) = read_response(server.handle(request).await).await;
     let media = headers.get(hyper::header::CONTENT_TYPE).map(|value| value.to_str().expect("text").to_owned());
     Answer { code, media: media.unwrap_or_default(), body }
 }
@@ -111,8 +111,8 @@ fn plain(value: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn every_verb_answers_so() {
-    let server = alone().await;
+async fn every_verb_responds_in_protobuf() {
+    let server = standalone().await;
     let path = "/apis/apps/v1/namespaces/default/deployments";
     let body = r#"{"metadata": {"name": "d", "labels": {"a": "b"}}, "spec": {"replicas": 0, "selector": {"matchLabels": {"a": "b"}},
         "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}],
@@ -138,22 +138,22 @@ async fn every_verb_answers_so() {
     assert_eq!((&*opened(&scale.body).0, &*opened(&scale.body).1), ("autoscaling/v1", "Scale"));
     let scaled = send(&server, "PATCH", &format!("{one}/scale"), TYPED, merge, r#"{"spec": {"replicas": 3}}"#).await;
     assert_eq!(parse(&scaled.body).expect("readable")["spec"], json!({"replicas": 3}));
-    let gone = send(&server, "DELETE", &one, TYPED, "", "").await;
-    let gone = parse(&gone.body).expect("readable");
+    let deleted = send(&server, "DELETE", &one, TYPED, "", "").await;
+    let deleted = parse(&deleted.body).expect("readable");
     assert_eq!(
-        (&gone["kind"], &gone["status"], &gone["details"]["kind"]),
+        (&deleted["kind"], &deleted["status"], &deleted["details"]["kind"]),
         (&json!("Status"), &json!("Success"), &json!("deployments"))
     );
     let missing = get(&server, &one, TYPED).await;
-    let told = parse(&missing.body).expect("readable");
+    let returned = parse(&missing.body).expect("readable");
     assert_eq!((missing.code, &*missing.media), (404, PROTOBUF));
-    assert_eq!((&told["reason"], &told["code"]), (&json!("NotFound"), &json!(404)));
-    assert_eq!(told["message"], "deployments.apps \"d\" not found");
+    assert_eq!((&returned["reason"], &returned["code"]), (&json!("NotFound"), &json!(404)));
+    assert_eq!(returned["message"], "deployments.apps \"d\" not found");
 }
 
 #[tokio::test]
-async fn lists_and_watches_answer_so() {
-    let server = alone().await;
+async fn lists_and_watches_respond_in_protobuf() {
+    let server = standalone().await;
     let path = "/api/v1/namespaces/default/configmaps";
     for name in ["a", "b", "c"] {
         let body = json!({"metadata": {"name": name}, "data": {"k": "x".repeat(100)}}).to_string();
@@ -196,7 +196,7 @@ async fn lists_and_watches_answer_so() {
 
 #[tokio::test]
 async fn metadata_of_custom_kinds_too_and_tables_never() {
-    let server = alone().await;
+    let server = standalone().await;
     let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "widgets.example.com"},
         "spec": {"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
@@ -234,7 +234,7 @@ async fn metadata_of_custom_kinds_too_and_tables_never() {
 }
 
 #[tokio::test]
-async fn what_is_not_kept_answers_so() {
+async fn kinds_that_are_not_stored_respond_in_protobuf() {
     let (server, _) = with_pod().await;
     let review = r#"{"spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}}"#;
     let answer =
@@ -256,8 +256,8 @@ async fn what_is_not_kept_answers_so() {
 }
 
 #[tokio::test]
-async fn every_kind_lists_so() {
-    let server = alone().await;
+async fn every_kind_is_listed_in_protobuf() {
+    let server = standalone().await;
     for kind in api::kinds::builtin().iter().filter(|kind| kind.has("list")) {
         let root = if kind.group.is_empty() { "/api" } else { "/apis" };
         let list = get(&server, &format!("{root}/{}/{}", kind.api_version(), kind.plural), TYPED).await;

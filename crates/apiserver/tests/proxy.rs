@@ -4,7 +4,7 @@ use crate::serve::{Reply, ask};
 use apiserver::http::request::Duplex;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::streams::nodes::{Nodes, PodStream, What};
+use apiserver::streams::nodes::{Nodes, PodStream, StreamKind};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};
@@ -17,13 +17,13 @@ use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::tungstenite::Message;
 
 /// Each pod port is a web server that echoes its request, with TLS on 8443. Port 7 echoes raw bytes.
-struct Web;
+struct WebNode;
 
-impl Nodes for Web {
+impl Nodes for WebNode {
     fn open(&self, _: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
         async move {
             let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
-            let What::Forward { port } = stream.what else {
+            let StreamKind::Forward { port } = stream.what else {
                 theirs.write_all(format!("{:?}", stream.what).as_bytes()).await.expect("written");
                 return Ok(Box::new(ours) as Box<dyn Duplex>);
             };
@@ -97,7 +97,7 @@ const NAMESPACE: &str = "/api/v1/namespaces/default";
 
 async fn server() -> ApiServer {
     let api = ApiServer::new(ServerConfig {
-        nodes: Some(Arc::new(Web)),
+        nodes: Some(Arc::new(WebNode)),
         ..ServerConfig::new(consensus::Member::standalone())
     });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("a cluster is founded");
@@ -161,7 +161,7 @@ async fn requests_reach_the_port_that_is_meant() {
 }
 
 #[tokio::test]
-async fn a_pod_is_told_where_it_is_seen_and_nothing_of_who_asks() {
+async fn a_pod_gets_forwarding_headers_and_no_credentials() {
     let api = server().await;
     made(ask(&api, "POST", "/api/v1/namespaces", &[], r#"{"metadata": {"name": "proxy-1"}}"#).await);
     let pods = "/api/v1/namespaces/proxy-1/pods";

@@ -1,6 +1,6 @@
 //! Quota admission: messages, concurrent writes, required resources, and the charge of an update.
 
-use crate::serve::{Reply, alone, ask};
+use crate::serve::{Reply, ask, standalone};
 use apiserver::server::ApiServer;
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ async fn create(server: &ApiServer, name: &str) -> Reply {
 
 #[tokio::test]
 async fn what_is_too_much_is_refused_in_kubernetes_words() {
-    let server = alone().await;
+    let server = standalone().await;
     assert_eq!(create(&server, "p0").await.code, 201);
     quota(&server, json!({"pods": "2"})).await;
     let made = create(&server, "p1").await;
@@ -51,7 +51,7 @@ async fn what_is_too_much_is_refused_in_kubernetes_words() {
 
 #[tokio::test]
 async fn a_dry_run_charges_nothing_and_a_charge_is_part_of_the_command() {
-    let server = alone().await;
+    let server = standalone().await;
     quota(&server, json!({"configmaps": "2"})).await;
     let maps = format!("{ALL}/configmaps");
     let map = |name: &str| json!({"metadata": {"name": name}});
@@ -69,8 +69,8 @@ async fn a_dry_run_charges_nothing_and_a_charge_is_part_of_the_command() {
 }
 
 #[tokio::test]
-async fn who_races_gets_what_is_left_and_no_conflict() {
-    let server = alone().await;
+async fn concurrent_writes_share_the_quota_without_conflicts() {
+    let server = standalone().await;
     quota(&server, json!({"pods": "5"})).await;
     let names: Vec<String> = (0..20).map(|number| format!("p{number}")).collect();
     let codes: Vec<u16> =
@@ -82,7 +82,7 @@ async fn who_races_gets_what_is_left_and_no_conflict() {
 
 #[tokio::test]
 async fn a_pod_must_say_what_is_counted() {
-    let server = alone().await;
+    let server = standalone().await;
     quota(&server, json!({"limits.cpu": "1", "requests.memory": "1Gi"})).await;
     let refused = create(&server, "p").await;
     let want = "pods \"p\" is forbidden: failed quota: q: must specify limits.cpu for: c; requests.memory for: c";
@@ -97,7 +97,7 @@ async fn a_pod_must_say_what_is_counted() {
 
 #[tokio::test]
 async fn a_service_that_becomes_more_is_charged() {
-    let server = alone().await;
+    let server = standalone().await;
     let own = ask(&server, "GET", &format!("{ALL}/services"), &[], "").await.json();
     let there = own["items"].as_array().map_or(0, Vec::len);
     quota(&server, json!({"services": (there + 1).to_string(), "services.nodeports": "1"})).await;

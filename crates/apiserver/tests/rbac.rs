@@ -1,6 +1,6 @@
 //! RBAC through the API, and a comparison of the indexed authorizer with a simple reference implementation.
 
-use crate::serve::{Reply, alone, ask, ask_as};
+use crate::serve::{Reply, ask, ask_as, standalone};
 use api::authorization::AuthorizationAttributes;
 use api::user::UserInfo;
 use apiserver::authorization::rbac::authorizer::RbacAuthorizer;
@@ -52,7 +52,7 @@ async fn made(server: &ApiServer, path: &str, body: Value) -> Value {
 
 /// A namespace `a` in which `ann` may edit.
 async fn with_editor() -> ApiServer {
-    let server = alone().await;
+    let server = standalone().await;
     for namespace in ["a", "b"] {
         made(&server, "/api/v1/namespaces", json!({"metadata": {"name": namespace}})).await;
     }
@@ -118,7 +118,7 @@ async fn an_editor_of_one_namespace_edits_there_and_nowhere_else() {
 
 #[tokio::test]
 async fn a_change_of_a_role_holds_for_the_very_next_request() {
-    let server = alone().await;
+    let server = standalone().await;
     let bob = user("bob");
     let list = "/api/v1/namespaces/default/configmaps";
     let roles = format!("{RBAC}/namespaces/default/roles");
@@ -205,8 +205,8 @@ async fn nobody_grants_what_they_do_not_have() {
 }
 
 #[tokio::test]
-async fn an_aggregation_rule_is_for_who_may_do_everything() {
-    let server = alone().await;
+async fn an_aggregation_rule_needs_cluster_admin() {
+    let server = standalone().await;
     let rules = json!([{"verbs": ["create", "update", "patch"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"]}]);
     made(&server, &format!("{RBAC}/clusterroles"), role("writer", rules)).await;
     made(&server, &format!("{RBAC}/clusterrolebindings"), binding("writer", ("ClusterRole", "writer"), subject("bob")))
@@ -229,8 +229,8 @@ async fn an_aggregation_rule_is_for_who_may_do_everything() {
 }
 
 #[tokio::test]
-async fn standing_in_for_others_is_allowed_piece_by_piece() {
-    let server = alone().await;
+async fn each_part_of_an_impersonated_identity_is_authorized() {
+    let server = standalone().await;
     let rules = json!([{"verbs": ["impersonate"], "apiGroups": [""], "resources": ["users"], "resourceNames": ["jane"]},
         {"verbs": ["impersonate"], "apiGroups": [""], "resources": ["groups"], "resourceNames": ["devs"]},
         {"verbs": ["impersonate"], "apiGroups": [""], "resources": ["serviceaccounts"]},
@@ -285,8 +285,8 @@ async fn standing_in_for_others_is_allowed_piece_by_piece() {
     for (headers, code, want) in table {
         let all = [&headers[..], &JSON[..]].concat();
         let reply = ask_as(&server, Some(user("bob")), "POST", path, &all, "{}").await;
-        let told = if code == 201 { reply.json()["status"]["userInfo"].clone() } else { message(&reply).into() };
-        assert_eq!((reply.code, told), (code, want), "{headers:?}");
+        let returned = if code == 201 { reply.json()["status"]["userInfo"].clone() } else { message(&reply).into() };
+        assert_eq!((reply.code, returned), (code, want), "{headers:?}");
     }
     let reply = ask_as(&server, Some(user("eve")), "GET", "/api", &["Impersonate-User: eve"], "").await;
     assert_eq!(reply.code, 403, "not even oneself");
@@ -301,8 +301,8 @@ async fn standing_in_for_others_is_allowed_piece_by_piece() {
 
 /// Ignoring an unreadable header would run the request as the proxy or as the anonymous user.
 #[tokio::test]
-async fn a_header_that_says_who_asks_must_be_readable() {
-    let server = alone().await;
+async fn identity_headers_must_be_readable() {
+    let server = standalone().await;
     for name in
         ["impersonate-user", "impersonate-group", "impersonate-uid", "impersonate-extra-scopes", "authorization"]
     {
@@ -411,7 +411,7 @@ async fn rules_reviews_tell_what_roles_give() {
 
 #[tokio::test]
 async fn a_cluster_begins_with_its_roles_and_completes_them() {
-    let server = alone().await;
+    let server = standalone().await;
     let count = async |resource: &str| {
         admin(&server, "GET", &format!("{RBAC}/{resource}"), Value::Null).await.json()["items"].as_array().map(Vec::len)
     };
@@ -421,14 +421,14 @@ async fn a_cluster_begins_with_its_roles_and_completes_them() {
         admin(&server, "GET", "/api/v1/namespaces", Value::Null).await.json()["metadata"]["resourceVersion"].clone()
     };
     let before = revision().await;
-    apiserver::bootstrap::access(&server).await.expect("nothing is missing");
+    apiserver::bootstrap::ensure_default_policy(&server).await.expect("nothing is missing");
     assert_eq!(revision().await, before);
     let path = format!("{RBAC}/clusterroles/system:kube-dns");
     assert_eq!(ask(&server, "PATCH", &path, &MERGE, r#"{"rules": []}"#).await.code, 200);
-    let gone = format!("{RBAC}/clusterrolebindings/system:discovery");
-    assert_eq!(admin(&server, "DELETE", &gone, Value::Null).await.code, 200);
+    let deleted = format!("{RBAC}/clusterrolebindings/system:discovery");
+    assert_eq!(admin(&server, "DELETE", &deleted, Value::Null).await.code, 200);
     assert_eq!(by(&server, &user("bob"), "GET", "/apis", Value::Null).await.code, 403);
-    apiserver::bootstrap::access(&server).await.expect("what is missing is made");
+    apiserver::bootstrap::ensure_default_policy(&server).await.expect("what is missing is made");
     assert_eq!(by(&server, &user("bob"), "GET", "/apis", Value::Null).await.code, 200);
     let role = admin(&server, "GET", &path, Value::Null).await.json();
     assert_eq!(role["rules"].as_array().map(Vec::len), Some(4), "{role}");
@@ -538,7 +538,7 @@ mod compiled {
     }
 
     /// The reference implementation: scans every binding, subject and rule.
-    fn slowly(view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> bool {
+    fn reference_authorize(view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> bool {
         let bound = |binding: &Value, namespace: &str| {
             binding["subjects"].as_array().into_iter().flatten().any(|subject| {
                 let name = subject["name"].as_str().unwrap_or_default();
@@ -631,10 +631,10 @@ mod compiled {
                                 path => AuthorizationAttributes { verb: &verb, path, ..AuthorizationAttributes::default() },
                             };
                             let view = member.view();
-                            assert_eq!(policies.decide(&view, &user, &attempt).is_ok(), slowly(&view, &user, &attempt), "{user:?} {attempt:?}");
+                            assert_eq!(policies.authorize(&view, &user, &attempt).is_ok(), reference_authorize(&view, &user, &attempt), "{user:?} {attempt:?}");
                             if at % 7 == 0 {
                                 // A decision on an old view must not corrupt the index for the current one.
-                                assert!(policies.decide(&first, &user, &attempt).is_err());
+                                assert!(policies.authorize(&first, &user, &attempt).is_err());
                             }
                         }
                     }

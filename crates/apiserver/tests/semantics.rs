@@ -1,7 +1,7 @@
 //! Kubernetes' API semantics for each verb, as tables of requests and expected responses.
 
 use crate::serve;
-use crate::serve::{Reply, alone, ask};
+use crate::serve::{Reply, ask, standalone};
 use serde_json::{Value, json};
 
 const CM: &str = "/api/v1/namespaces/default/configmaps";
@@ -15,7 +15,7 @@ fn config_map(name: &str, labels: &Value) -> Value {
 }
 
 /// Code, reason and a part of the message.
-fn told(reply: &Reply) -> (u16, String, String) {
+fn status_of(reply: &Reply) -> (u16, String, String) {
     let status = reply.json();
     let text = |member: &str| status[member].as_str().unwrap_or_default().to_owned();
     (reply.code, text("reason"), text("message"))
@@ -23,7 +23,7 @@ fn told(reply: &Reply) -> (u16, String, String) {
 
 #[tokio::test]
 async fn an_object_lives_and_dies() {
-    let server = alone().await;
+    let server = standalone().await;
     let made = post(&server, CM, &config_map("c0", &json!({"l": "0"}))).await;
     assert_eq!(made.code, 201, "{}", made.body);
     let object = made.json();
@@ -31,18 +31,18 @@ async fn an_object_lives_and_dies() {
     assert!(object["metadata"]["uid"].is_string() && object["metadata"]["resourceVersion"].is_string());
     let got = ask(&server, "GET", &format!("{CM}/c0"), &[], "").await;
     assert_eq!((got.code, got.json()), (200, object.clone()));
-    let gone = ask(&server, "DELETE", &format!("{CM}/c0"), &[], "").await.json();
+    let deleted = ask(&server, "DELETE", &format!("{CM}/c0"), &[], "").await.json();
     assert_eq!(
-        (&gone["kind"], &gone["status"], &gone["details"]["uid"]),
+        (&deleted["kind"], &deleted["status"], &deleted["details"]["uid"]),
         (&json!("Status"), &json!("Success"), &object["metadata"]["uid"])
     );
     let none = ask(&server, "GET", &format!("{CM}/c0"), &[], "").await;
-    assert_eq!(told(&none), (404, "NotFound".into(), "configmaps \"c0\" not found".into()));
+    assert_eq!(status_of(&none), (404, "NotFound".into(), "configmaps \"c0\" not found".into()));
 }
 
 #[tokio::test]
 async fn refusals_are_those_of_kubernetes() {
-    let server = alone().await;
+    let server = standalone().await;
     post(&server, CM, &config_map("c0", &json!({}))).await;
     let with = |member: &str, value: &str| {
         let mut object = config_map("c0", &json!({}));
@@ -180,7 +180,7 @@ async fn refusals_are_those_of_kubernetes() {
     ];
     for (method, path, body, code, reason, message) in table {
         let reply = ask(&server, method, &path, &[], body).await;
-        let (have, why, text) = told(&reply);
+        let (have, why, text) = status_of(&reply);
         assert_eq!((have, why.as_str()), (code, reason), "{method} {path}: {text}");
         assert!(text.contains(message), "{method} {path}: {text}");
     }
@@ -192,7 +192,7 @@ async fn refusals_are_those_of_kubernetes() {
 
 #[tokio::test]
 async fn lists_are_paged_over_one_view() {
-    let server = alone().await;
+    let server = standalone().await;
     for number in 0..7 {
         post(&server, CM, &config_map(&format!("c{number}"), &json!({"odd": (number % 2).to_string()}))).await;
     }
@@ -218,7 +218,7 @@ async fn lists_are_paged_over_one_view() {
 
 #[tokio::test]
 async fn a_long_list_comes_in_pieces_and_whole() {
-    let server = alone().await;
+    let server = standalone().await;
     let filler = "x".repeat(20_000);
     for number in 0..40 {
         let object = json!({"metadata": {"name": format!("c{number:02}")}, "data": {"k": filler}});
@@ -240,8 +240,8 @@ fn seen(list: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn watches_begin_where_they_are_told() {
-    let server = alone().await;
+async fn watches_begin_at_the_requested_revision() {
+    let server = standalone().await;
     let first = post(&server, CM, &config_map("a", &json!({"x": "1"}))).await.json();
     let since = first["metadata"]["resourceVersion"].as_str().expect("a revision").to_owned();
     post(&server, CM, &config_map("b", &json!({"x": "2"}))).await;
@@ -278,7 +278,7 @@ async fn watches_begin_where_they_are_told() {
 
 #[tokio::test]
 async fn finalizers_hold_and_policies_become_finalizers() {
-    let server = alone().await;
+    let server = standalone().await;
     let mut object = config_map("fin", &json!({}));
     object["metadata"]["finalizers"] = json!(["x.example.com/f"]);
     post(&server, CM, &object).await;
@@ -302,7 +302,7 @@ async fn finalizers_hold_and_policies_become_finalizers() {
 
 #[tokio::test]
 async fn a_write_that_changes_nothing_takes_no_revision() {
-    let server = alone().await;
+    let server = standalone().await;
     let made = post(&server, CM, &config_map("same", &json!({}))).await.json();
     let again =
         ask(&server, "PUT", &format!("{CM}/same"), &[], config_map("same", &json!({})).to_string()).await.json();
@@ -310,21 +310,21 @@ async fn a_write_that_changes_nothing_takes_no_revision() {
 }
 
 #[tokio::test]
-async fn namespaces_close_and_go() {
-    let server = alone().await;
+async fn namespaces_terminate_and_are_deleted() {
+    let server = standalone().await;
     let made = post(&server, "/api/v1/namespaces", &json!({"metadata": {"name": "g"}})).await.json();
     assert_eq!(made["metadata"]["labels"]["kubernetes.io/metadata.name"], "g");
     assert_eq!((&made["spec"]["finalizers"], &made["status"]["phase"]), (&json!(["kubernetes"]), &json!("Active")));
-    let gone = ask(&server, "DELETE", "/api/v1/namespaces/g", &[], "").await.json();
-    assert_eq!(gone["status"]["phase"], "Terminating");
+    let deleted = ask(&server, "DELETE", "/api/v1/namespaces/g", &[], "").await.json();
+    assert_eq!(deleted["status"]["phase"], "Terminating");
     let late = post(&server, "/api/v1/namespaces/g/configmaps", &config_map("late", &json!({}))).await;
-    let (code, _, message) = told(&late);
+    let (code, _, message) = status_of(&late);
     assert_eq!(code, 403);
     assert!(
         message.contains("unable to create new content in namespace g because it is being terminated"),
         "{message}"
     );
-    let mut open = gone;
+    let mut open = deleted;
     open["spec"]["finalizers"] = json!([]);
     let last = ask(&server, "PUT", "/api/v1/namespaces/g/finalize", &[], open.to_string()).await;
     assert_eq!(last.code, 200, "{}", last.body);
@@ -332,8 +332,8 @@ async fn namespaces_close_and_go() {
 }
 
 #[tokio::test]
-async fn a_zero_that_was_said_is_no_default() {
-    let server = alone().await;
+async fn an_explicit_zero_is_not_defaulted() {
+    let server = standalone().await;
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     let selector = json!({"matchLabels": {"a": "b"}});
     let rolling = |kind: &str, member: &str, rolling: &Value| {
@@ -367,7 +367,7 @@ async fn a_zero_that_was_said_is_no_default() {
 
 #[tokio::test]
 async fn addresses_are_claimed_and_freed_with_their_services() {
-    let server = alone().await;
+    let server = standalone().await;
     let services = "/api/v1/namespaces/default/services";
     let spec = |extra: Value| {
         let mut spec = json!({"selector": {"a": "b"}, "ports": [{"port": 80, "protocol": "TCP"}]});
@@ -438,19 +438,19 @@ async fn addresses_are_claimed_and_freed_with_their_services() {
 
 #[tokio::test]
 async fn deletecollection_takes_what_is_selected() {
-    let server = alone().await;
+    let server = standalone().await;
     for number in 0..5 {
         post(&server, CM, &config_map(&format!("c{number}"), &json!({"l": (number % 2).to_string()}))).await;
     }
-    let gone = ask(&server, "DELETE", &format!("{CM}?labelSelector=l%3D1"), &[], "").await.json();
-    assert_eq!((gone["items"].as_array().map(Vec::len), &gone["kind"]), (Some(2), &json!("ConfigMapList")));
+    let deleted = ask(&server, "DELETE", &format!("{CM}?labelSelector=l%3D1"), &[], "").await.json();
+    assert_eq!((deleted["items"].as_array().map(Vec::len), &deleted["kind"]), (Some(2), &json!("ConfigMapList")));
     let left = ask(&server, "GET", CM, &[], "").await.json();
     assert_eq!(left["items"].as_array().map(Vec::len), Some(3));
 }
 
 #[tokio::test]
 async fn anonymous_sees_health_and_nothing_else() {
-    let server = alone().await;
+    let server = standalone().await;
     for (path, code) in [
         ("/healthz", 200),
         ("/livez/ping", 200),
@@ -476,7 +476,7 @@ async fn anonymous_sees_health_and_nothing_else() {
 
 #[tokio::test]
 async fn server_side_apply_creates_merges_conflicts_and_takes_away() {
-    let server = alone().await;
+    let server = standalone().await;
     let apply = ["Content-Type: application/apply-patch+yaml"];
     let config = |data: &Value| {
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": data}).to_string()
@@ -541,8 +541,8 @@ async fn a_node_touches_only_its_own_pods() {
 }
 
 #[tokio::test]
-async fn a_definition_that_goes_takes_nothing_new() {
-    let server = alone().await;
+async fn a_terminating_definition_rejects_new_objects() {
+    let server = standalone().await;
     let definition = json!({"metadata": {"name": "boats.rutter.dev"}, "spec": {"group": "rutter.dev", "scope": "Namespaced",
         "names": {"plural": "boats", "kind": "Boat"}, "versions": [{"name": "v1", "served": true, "storage": true,
             "schema": {"openAPIV3Schema": {"type": "object"}}}]}});
@@ -560,12 +560,12 @@ async fn a_definition_that_goes_takes_nothing_new() {
 
 #[tokio::test]
 async fn warnings_end_somewhere() {
-    let server = alone().await;
+    let server = standalone().await;
     let mut map = config_map("w", &json!({}));
     for number in 0..500 {
         map[format!("unknown{number}{}", "x".repeat(500))] = 1.into();
     }
     let made = post(&server, "/api/v1/namespaces/default/configmaps?fieldValidation=Warn", &map).await;
-    let told: usize = made.headers.get_all("warning").iter().map(|text| text.len()).sum();
-    assert!(made.code == 201 && told > 1_000 && told < 8_000, "{} {told}", made.code);
+    let returned: usize = made.headers.get_all("warning").iter().map(|text| text.len()).sum();
+    assert!(made.code == 201 && returned > 1_000 && returned < 8_000, "{} {returned}", made.code);
 }

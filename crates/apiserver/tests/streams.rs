@@ -6,7 +6,7 @@ use api::user::UserInfo;
 use apiserver::http::request::{Content, Duplex, Request};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::streams::nodes::{Nodes, PodStream, What};
+use apiserver::streams::nodes::{Nodes, PodStream, StreamKind};
 use flate2::{Compress, Compression, FlushCompress};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
@@ -25,23 +25,23 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 /// A fake node with these commands: `both` writes to stdout and stderr, `cat` echoes stdin, `sizes` echoes resize
 /// messages, `fail` exits with 7, `refuse` fails to start.
-struct Stage;
+struct ScriptedNode;
 
-impl Nodes for Stage {
+impl Nodes for ScriptedNode {
     fn open(&self, _: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
         async move {
             let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
             let command = match stream.what {
-                What::Exec { command, .. } if command[0] == "refuse" => {
+                StreamKind::Exec { command, .. } if command[0] == "refuse" => {
                     return Err(api::status::Status::bad_request("container not found (\"c\")"));
                 }
-                What::Exec { command, .. } => command,
-                What::Attach { .. } => vec!["both".to_owned()],
-                What::Logs { .. } => {
+                StreamKind::Exec { command, .. } => command,
+                StreamKind::Attach { .. } => vec!["both".to_owned()],
+                StreamKind::Logs { .. } => {
                     rt::spawn("log", async move { theirs.write_all(b"one\ntwo\n").await.expect("written") });
                     return Ok(Box::new(ours) as Box<dyn Duplex>);
                 }
-                What::Forward { .. } => {
+                StreamKind::Forward { .. } => {
                     rt::spawn("port", async move {
                         let (mut read, mut write) = tokio::io::split(theirs);
                         let _ = tokio::io::copy(&mut read, &mut write).await;
@@ -82,7 +82,7 @@ async fn play(stream: &mut DuplexStream, command: &str) {
 
 async fn server() -> ApiServer {
     let api = ApiServer::new(ServerConfig {
-        nodes: Some(Arc::new(Stage)),
+        nodes: Some(Arc::new(ScriptedNode)),
         ..ServerConfig::new(consensus::Member::standalone())
     });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
@@ -125,7 +125,7 @@ async fn begin(
             (code, headers, Ok(near))
         }
         _ => {
-            let (_, _, body) = serve::whole(response).await;
+            let (_, _, body) = serve::read_response(response).await;
             (code, headers, Err(String::from_utf8(body).expect("text")))
         }
     }
@@ -167,8 +167,8 @@ impl Spdy {
     }
 
     /// Reads each stream until the server closes, and checks that every stream with data was ended.
-    async fn told(mut self) -> BTreeMap<String, String> {
-        let (mut told, mut ended, mut replies) = (BTreeMap::<String, Vec<u8>>::new(), Vec::new(), 0);
+    async fn received(mut self) -> BTreeMap<String, String> {
+        let (mut received, mut ended, mut replies) = (BTreeMap::<String, Vec<u8>>::new(), Vec::new(), 0);
         while let Ok(first) = self.socket.read_u32().await {
             let second = self.socket.read_u32().await.expect("a head");
             let mut body = vec![0; (second & 0xff_ffff) as usize];
@@ -179,7 +179,7 @@ impl Spdy {
                 continue;
             }
             let kind = self.streams[&first].clone();
-            told.entry(kind.clone()).or_default().extend_from_slice(&body);
+            received.entry(kind.clone()).or_default().extend_from_slice(&body);
             if second >> 24 == 1 {
                 ended.push(kind);
             }
@@ -189,15 +189,15 @@ impl Spdy {
         ended.dedup();
         let outputs = self.streams.values().filter(|kind| *kind != "resize");
         assert_eq!(ended.len(), outputs.count(), "{ended:?}");
-        told.retain(|_, bytes| !bytes.is_empty());
-        told.into_iter().map(|(kind, bytes)| (kind, String::from_utf8(bytes).expect("text"))).collect()
+        received.retain(|_, bytes| !bytes.is_empty());
+        received.into_iter().map(|(kind, bytes)| (kind, String::from_utf8(bytes).expect("text"))).collect()
     }
 }
 
 const UPGRADE: [(&str, &str); 2] = [("connection", "Upgrade"), ("upgrade", "SPDY/3.1")];
 
-fn expected(told: &[(&str, &str)]) -> BTreeMap<String, String> {
-    told.iter().map(|(kind, text)| ((*kind).to_owned(), (*text).to_owned())).collect()
+fn expected(received: &[(&str, &str)]) -> BTreeMap<String, String> {
+    received.iter().map(|(kind, text)| ((*kind).to_owned(), (*text).to_owned())).collect()
 }
 
 #[tokio::test]
@@ -252,12 +252,12 @@ async fn commands_run_over_spdy() {
         if let Some(stdin) = streams.get("stdin") {
             spdy.say(*stdin, &[], true).await;
         }
-        assert_eq!(spdy.told().await, expected(want), "{version} {path}");
+        assert_eq!(spdy.received().await, expected(want), "{version} {path}");
     }
 }
 
 #[tokio::test]
-async fn input_goes_in_and_its_end_is_told() {
+async fn stdin_and_its_end_reach_the_command() {
     let api = server().await;
     let headers = [&UPGRADE[..], &[("x-stream-protocol-version", "v9, v4.channel.k8s.io, v3.channel.k8s.io")]].concat();
     let path = format!("{POD}/exec?command=cat&stdin=1&stdout=1&stderr=1");
@@ -269,12 +269,12 @@ async fn input_goes_in_and_its_end_is_told() {
     spdy.open("stdout").await;
     spdy.open("stderr").await;
     let words = "many words ".repeat(20_000);
-    for piece in words.as_bytes().chunks(30_000) {
-        spdy.say(stdin, piece, false).await;
+    for chunk in words.as_bytes().chunks(30_000) {
+        spdy.say(stdin, chunk, false).await;
     }
     spdy.say(stdin, b"and an end", true).await;
-    let told = spdy.told().await;
-    assert!(told["stdout"] == format!("{words}and an end") && told["error"].contains("Success"));
+    let received = spdy.received().await;
+    assert!(received["stdout"] == format!("{words}and an end") && received["error"].contains("Success"));
 }
 
 #[tokio::test]
@@ -297,10 +297,10 @@ async fn what_is_no_stream_is_refused_in_words() {
         ("log", with("channel.k8s.io"), 403, "requested protocol(s) are not supported"),
     ];
     for (path, headers, code, says) in rows {
-        let (answered, told, body) = begin(&api, Method::GET, &format!("{POD}/{path}"), &headers).await;
+        let (answered, received, body) = begin(&api, Method::GET, &format!("{POD}/{path}"), &headers).await;
         let body = body.expect_err("no connection");
         assert_eq!((answered, body.contains(says)), (code, true), "{path}: {body}");
-        let accepted = told.get_all("x-accepted-stream-protocol-versions").iter().count();
+        let accepted = received.get_all("x-accepted-stream-protocol-versions").iter().count();
         assert_eq!(accepted, if says.contains("negotiate") { 5 } else { 0 });
     }
 }
@@ -326,14 +326,14 @@ fn binary(text: &str) -> Message {
 }
 
 async fn until_closed(mut socket: WebSocketStream<DuplexStream>) -> Vec<Message> {
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     while let Some(Ok(message)) = socket.next().await {
         if message.is_close() {
             break;
         }
-        told.push(message);
+        received.push(message);
     }
-    told
+    received
 }
 
 #[tokio::test]
@@ -368,10 +368,10 @@ async fn commands_run_over_each_websocket_protocol() {
             assert_eq!(until_closed(socket).await, want, "{protocol} {query}");
         }
         let (_, socket) = websocket(&api, &format!("{POD}/exec?command=fail&stdout=1"), protocol, &[]).await;
-        let told = until_closed(socket).await;
+        let received = until_closed(socket).await;
         match json {
-            true => assert!(told.len() == 2 && told[1] != message(3, words)),
-            false => assert_eq!(told[1], message(3, words)),
+            true => assert!(received.len() == 2 && received[1] != message(3, words)),
+            false => assert_eq!(received[1], message(3, words)),
         }
         let (_, mut socket) = websocket(&api, &format!("{POD}/exec?command=cat&stdin=1&stdout=1"), protocol, &[]).await;
         socket.send(message(0, "in")).await.expect("sent");

@@ -1,7 +1,7 @@
 //! Which fields each subresource may change; and two kinds that are not stored as served: ComponentStatus and
 //! autoscaling/v1.
 
-use crate::serve::{Reply, alone, ask};
+use crate::serve::{Reply, ask, standalone};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ fn pod(spec: Value) -> Value {
 
 #[tokio::test]
 async fn bindings_are_checked() {
-    let server = alone().await;
+    let server = standalone().await;
     made(&server, PODS, pod(json!({"schedulingGates": [{"name": "g"}]}))).await;
     let path = format!("{PODS}/p/binding");
     let to = |name: &str, kind: &str, node: &str| json!({"metadata": {"name": name}, "target": {"kind": kind, "name": node}});
@@ -61,7 +61,7 @@ async fn bindings_are_checked() {
 
 #[tokio::test]
 async fn a_resize_changes_amounts_alone() {
-    let server = alone().await;
+    let server = standalone().await;
     made(&server, PODS, pod(json!({}))).await;
     let path = format!("{PODS}/p/resize");
     let patch =
@@ -70,16 +70,16 @@ async fn a_resize_changes_amounts_alone() {
     assert_eq!(done.code, 200, "{}", done.body);
     let container = &done.json()["spec"]["containers"][0];
     assert_eq!((&container["resources"]["requests"]["cpu"], &container["image"]), (&json!("2"), &json!("i")));
-    let gone = send(&server, "PATCH", &path, patch(json!({"requests": {"cpu": null}}))).await;
-    assert_eq!(gone.code, 422);
-    assert!(gone.body.contains("resource requests cannot be removed"), "{}", gone.body);
+    let deleted = send(&server, "PATCH", &path, patch(json!({"requests": {"cpu": null}}))).await;
+    assert_eq!(deleted.code, 422);
+    assert!(deleted.body.contains("resource requests cannot be removed"), "{}", deleted.body);
     let straight = send(&server, "PATCH", &format!("{PODS}/p"), patch(json!({"requests": {"cpu": "3"}}))).await;
     assert_eq!(straight.code, 422, "only its own path resizes");
 }
 
 #[tokio::test]
 async fn a_resize_leaves_the_class_of_quality() {
-    let server = alone().await;
+    let server = standalone().await;
     let mut plain = pod(json!({}));
     plain["spec"]["containers"][0].as_object_mut().expect("a container").remove("resources");
     let made = made(&server, PODS, plain).await;
@@ -92,7 +92,7 @@ async fn a_resize_leaves_the_class_of_quality() {
 
 #[tokio::test]
 async fn ephemeral_containers_come_by_their_own_path() {
-    let server = alone().await;
+    let server = standalone().await;
     made(&server, PODS, pod(json!({}))).await;
     let path = format!("{PODS}/p/ephemeralcontainers");
     let debug = json!({"spec": {"ephemeralContainers": [{"name": "d", "image": "i"}], "nodeName": "x"}});
@@ -100,15 +100,15 @@ async fn ephemeral_containers_come_by_their_own_path() {
     assert_eq!(done.code, 200, "{}", done.body);
     let spec = &done.json()["spec"];
     assert_eq!((spec["ephemeralContainers"][0]["name"].as_str(), spec["nodeName"].as_str()), (Some("d"), None));
-    let gone =
+    let deleted =
         send(&server, "PATCH", &path, json!({"spec": {"ephemeralContainers": [{"$patch": "delete", "name": "d"}]}}))
             .await;
-    assert!(gone.body.contains("existing ephemeral containers \\\"d\\\" may not be removed"), "{}", gone.body);
+    assert!(deleted.body.contains("existing ephemeral containers \\\"d\\\" may not be removed"), "{}", deleted.body);
 }
 
 #[tokio::test]
 async fn a_status_is_a_status() {
-    let server = alone().await;
+    let server = standalone().await;
     let made = made(&server, PODS, pod(json!({}))).await;
     let mut whole = made.clone();
     whole["status"] = json!({"phase": "Running"});
@@ -124,7 +124,7 @@ async fn a_status_is_a_status() {
 /// A JSON patch can add to the status before any controller has written one.
 #[tokio::test]
 async fn a_new_object_has_a_status_to_patch() {
-    let server = alone().await;
+    let server = standalone().await;
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     let workload = json!({"selector": {"matchLabels": {"a": "b"}}, "template": template});
     for (resource, spec, zeros) in [
@@ -157,7 +157,7 @@ async fn a_new_object_has_a_status_to_patch() {
 
 #[tokio::test]
 async fn certificates_are_decided_on_by_one_path_and_issued_by_the_other() {
-    let server = alone().await;
+    let server = standalone().await;
     let all = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
     let pem =
         api::format::base64::encode(b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n");
@@ -177,7 +177,7 @@ async fn certificates_are_decided_on_by_one_path_and_issued_by_the_other() {
 
 #[tokio::test]
 async fn a_service_loses_what_only_its_old_type_had() {
-    let server = alone().await;
+    let server = standalone().await;
     let path = "/api/v1/namespaces/default/services";
     made(&server, path, json!({"metadata": {"name": "s"}, "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}}))
         .await;
@@ -191,7 +191,7 @@ async fn a_service_loses_what_only_its_old_type_had() {
 
 #[tokio::test]
 async fn both_versions_of_an_autoscaler_are_one_object() {
-    let server = alone().await;
+    let server = standalone().await;
     let at = |version: &str| format!("/apis/autoscaling/{version}/namespaces/default/horizontalpodautoscalers");
     let spec = json!({"maxReplicas": 3, "targetCPUUtilizationPercentage": 60, "scaleTargetRef": {"kind": "Deployment", "name": "d"}});
     let old = made(&server, &at("v1"), json!({"metadata": {"name": "h"}, "spec": spec})).await;
@@ -220,7 +220,7 @@ async fn both_versions_of_an_autoscaler_are_one_object() {
 
 #[tokio::test]
 async fn the_parts_of_the_control_plane_are_listed() {
-    let server = alone().await;
+    let server = standalone().await;
     let list = get(&server, "/api/v1/componentstatuses").await;
     let names: Vec<&str> =
         list["items"].as_array().expect("items").iter().filter_map(|item| item["metadata"]["name"].as_str()).collect();

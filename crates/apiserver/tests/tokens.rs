@@ -1,8 +1,8 @@
 //! Service account and bootstrap tokens: issuing, authentication, binding to objects, and rejection.
 
 use crate::serve;
-use crate::serve::{Reply, alone, ask, ask_as};
-use apiserver::authentication::claims::{Claims, Named};
+use crate::serve::{Reply, ask, ask_as, standalone};
+use apiserver::authentication::claims::{Claims, NameAndUid};
 use apiserver::authentication::union::AuthenticationConfig;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
@@ -57,7 +57,7 @@ fn pod(name: &str) -> Value {
 
 #[tokio::test]
 async fn an_account_asks_with_its_token() {
-    let server = alone().await;
+    let server = standalone().await;
     let reply = token(&server, "default", json!({"expirationSeconds": 600})).await;
     let (token, answer) = (text(&reply), reply.json());
     assert_eq!((&answer["metadata"]["name"], &answer["metadata"]["namespace"]), (&json!("default"), &json!("default")));
@@ -86,8 +86,8 @@ async fn an_account_asks_with_its_token() {
 }
 
 #[tokio::test]
-async fn a_token_is_worth_nothing_once_its_account_is_another() {
-    let server = alone().await;
+async fn recreating_an_account_invalidates_its_tokens() {
+    let server = standalone().await;
     made(&server, ACCOUNTS, json!({"metadata": {"name": "robot"}})).await;
     let token = text(&token(&server, "robot", json!({})).await);
     assert!(who(&server, &token).await.is_ok());
@@ -102,7 +102,7 @@ async fn a_token_is_worth_nothing_once_its_account_is_another() {
 
 #[tokio::test]
 async fn a_token_is_bound_to_its_pod() {
-    let server = alone().await;
+    let server = standalone().await;
     let node = made(&server, "/api/v1/nodes", json!({"metadata": {"name": "n1"}})).await;
     let pod = made(&server, PODS, pod("p")).await;
     let bound = |kind: &str, name: &str, uid: &str| json!({"boundObjectRef": {"apiVersion": "v1", "kind": kind, "name": name, "uid": uid}});
@@ -134,14 +134,14 @@ async fn a_token_is_bound_to_its_pod() {
     for path in [format!("{secrets}/s"), format!("{PODS}/p?gracePeriodSeconds=0"), "/api/v1/nodes/n1".to_owned()] {
         assert_eq!(ask(&server, "DELETE", &path, &[], "").await.code, 200, "{path}");
     }
-    for gone in [good, to_secret, to_node] {
-        assert_eq!(who(&server, &gone).await, Err(401));
+    for deleted in [good, to_secret, to_node] {
+        assert_eq!(who(&server, &deleted).await, Err(401));
     }
 }
 
 #[tokio::test]
 async fn a_token_for_others_is_not_for_the_api() {
-    let server = alone().await;
+    let server = standalone().await;
     let other = text(&token(&server, "default", json!({"audiences": ["vault", "else"]})).await);
     assert_eq!(who(&server, &other).await, Err(401));
     let status = review(&server, &other, &["vault", "nobody"]).await;
@@ -155,9 +155,9 @@ async fn a_token_for_others_is_not_for_the_api() {
 
 #[tokio::test]
 async fn forged_and_late_tokens_are_refused() {
-    let trust = AuthenticationConfig::default();
+    let authentication = AuthenticationConfig::default();
     let member = consensus::Member::standalone();
-    let server = ApiServer::new(ServerConfig { trust: trust.clone(), ..ServerConfig::new(member) });
+    let server = ApiServer::new(ServerConfig { authentication: authentication.clone(), ..ServerConfig::new(member) });
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("founded");
     let account = ask(&server, "GET", &format!("{ACCOUNTS}/default"), &[], "").await.json();
     let uid = account["metadata"]["uid"].as_str().expect("a uid").to_owned();
@@ -169,10 +169,10 @@ async fn forged_and_late_tokens_are_refused() {
         expires: Some(now + 600),
         id: "j".into(),
         namespace: "default".into(),
-        account: Named { name: "default".into(), uid },
+        account: NameAndUid { name: "default".into(), uid },
         ..Claims::default()
     };
-    let signed = |claims: &Claims| trust.signer.sign(&claims.to_value());
+    let signed = |claims: &Claims| authentication.signer.sign(&claims.to_value());
     assert!(who(&server, &signed(&good)).await.is_ok());
     let late = signed(&Claims { expires: Some(now - 61), ..good.clone() });
     let early = signed(&Claims { not_before: now + 120, ..good.clone() });
@@ -196,7 +196,7 @@ async fn forged_and_late_tokens_are_refused() {
 
 #[tokio::test]
 async fn the_keys_are_published() {
-    let server = alone().await;
+    let server = standalone().await;
     let reply = ask(&server, "GET", "/.well-known/openid-configuration", &[], "").await;
     assert_eq!(
         (reply.json()["issuer"].clone(), reply.json()["id_token_signing_alg_values_supported"].clone()),
@@ -205,14 +205,14 @@ async fn the_keys_are_published() {
     let reply = ask(&server, "GET", "/openid/v1/jwks", &[], "").await;
     assert!(reply.code == 200 && reply.headers["content-type"] == "application/jwk-set+json", "{reply:?}");
     let token = text(&token(&server, "default", json!({})).await);
-    let keys = apiserver::authentication::keys::PublicKey::of_set(&reply.json());
+    let keys = apiserver::authentication::keys::PublicKey::from_jwks(&reply.json());
     let read = apiserver::authentication::jwt::Jwt::read(&token).expect("a token");
-    assert!(read.proved(&keys).is_some(), "anybody can check it");
+    assert!(read.verify(&keys).is_some(), "anybody can check it");
 }
 
 #[tokio::test]
 async fn a_secret_of_the_type_holds_a_token_as_long_as_it_is_there() {
-    let server = alone().await;
+    let server = standalone().await;
     let secrets = "/api/v1/namespaces/default/secrets";
     let annotations = json!({"kubernetes.io/service-account.name": "default"});
     let secret =
@@ -246,7 +246,7 @@ async fn a_secret_of_the_type_holds_a_token_as_long_as_it_is_there() {
 
 #[tokio::test]
 async fn a_bootstrap_token_proves_its_machine() {
-    let server = alone().await;
+    let server = standalone().await;
     let secrets = "/api/v1/namespaces/kube-system/secrets";
     let secret = |id: &str, more: Value| {
         let mut data =
@@ -285,8 +285,8 @@ async fn a_bootstrap_token_proves_its_machine() {
 }
 
 #[tokio::test]
-async fn a_namespace_is_born_with_an_account_and_pods_run_as_one() {
-    let server = alone().await;
+async fn a_new_namespace_has_an_account_that_its_pods_use() {
+    let server = standalone().await;
     apiserver::bootstrap::publish_authority(&server, "PEM").await.expect("published");
     made(&server, "/api/v1/namespaces", json!({"metadata": {"name": "new"}})).await;
     let pods = "/api/v1/namespaces/new/pods";
@@ -311,8 +311,8 @@ async fn a_namespace_is_born_with_an_account_and_pods_run_as_one() {
 }
 
 #[tokio::test]
-async fn bodies_are_read_for_who_has_a_token() {
-    let api = alone().await;
+async fn the_body_is_read_after_token_authentication() {
+    let api = standalone().await;
     let token = text(&token(&api, "default", json!({})).await);
     let https = serve::https(api).await;
     let url = format!("https://{}/apis/authentication.k8s.io/v1/selfsubjectreviews", https.server.address());

@@ -1,8 +1,8 @@
 //! Watch delivery: shared encoding, changed definitions, slow watchers, and server shutdown.
 
-use crate::serve::{alone, ask};
+use crate::serve::{ask, standalone};
 use api::user::UserInfo;
-use apiserver::http::request::{Content, Pieces, Request};
+use apiserver::http::request::{Chunks, Content, Request};
 use apiserver::server::ApiServer;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
@@ -24,7 +24,7 @@ const FORMS: [&str; 5] = [
     "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;v=v1;g=meta.k8s.io",
 ];
 
-async fn open(api: &ApiServer, path: &str, accept: &str) -> Pieces {
+async fn open(api: &ApiServer, path: &str, accept: &str) -> Chunks {
     let mut headers = HeaderMap::new();
     headers.insert(hyper::header::ACCEPT, accept.parse().expect("a header value"));
     let request = Request {
@@ -37,13 +37,13 @@ async fn open(api: &ApiServer, path: &str, accept: &str) -> Pieces {
     };
     let response = api.handle(request).await;
     assert_eq!(response.code, 200, "{path}");
-    let Content::Pieces(pieces) = response.content else { panic!("a watch is pieces") };
-    pieces
+    let Content::Chunks(chunks) = response.content else { panic!("a watch is pieces") };
+    chunks
 }
 
 /// The next chunk, with a timeout; `None` at the end of the stream.
-async fn next(pieces: &mut Pieces) -> Option<Bytes> {
-    rt::timeout(Duration::from_secs(5), pieces.next()).await.expect("it comes or ends")
+async fn next(chunks: &mut Chunks) -> Option<Bytes> {
+    rt::timeout(Duration::from_secs(5), chunks.next()).await.expect("it comes or ends")
 }
 
 async fn post(api: &ApiServer, path: &str, body: &Value) -> Value {
@@ -59,7 +59,7 @@ async fn now(api: &ApiServer, path: &str) -> String {
 
 #[tokio::test]
 async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
-    let api = alone().await;
+    let api = standalone().await;
     let from = now(&api, MAPS).await;
     let path = format!("{MAPS}?watch=1&resourceVersion={from}");
     let mut watchers = Vec::new();
@@ -71,15 +71,15 @@ async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
     let selected = format!("{path}&labelSelector=a%3Db");
     watchers.push((FORMS[1], open(&api, &selected, FORMS[1]).await));
     post(&api, MAPS, &json!({"metadata": {"name": "first", "labels": {"a": "b"}}})).await;
-    for (_, pieces) in &mut watchers {
+    for (_, chunks) in &mut watchers {
         // A table's first event includes the columns and is not shared.
-        next(pieces).await.expect("a frame");
+        next(chunks).await.expect("a frame");
     }
     post(&api, MAPS, &json!({"metadata": {"name": "second", "labels": {"a": "b"}}})).await;
     let mut at: Vec<(&str, BTreeSet<*const u8>)> = FORMS.map(|form| (form, BTreeSet::new())).to_vec();
     let mut kept = Vec::new();
-    for (accept, pieces) in &mut watchers {
-        let frame = next(pieces).await.expect("a frame");
+    for (accept, chunks) in &mut watchers {
+        let frame = next(chunks).await.expect("a frame");
         assert!(frame.windows(6).any(|bytes| bytes == b"second"), "{accept}");
         at.iter_mut().find(|(form, _)| form == accept).expect("a form").1.insert(frame.as_ptr());
         kept.push(frame);
@@ -93,7 +93,7 @@ async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
 /// A shared event has the same bytes as one encoded for a single watcher.
 #[tokio::test]
 async fn what_is_shared_says_the_same() {
-    let api = alone().await;
+    let api = standalone().await;
     let from = now(&api, MAPS).await;
     post(&api, MAPS, &json!({"metadata": {"name": "m", "labels": {"a": "b"}}})).await;
     let one = format!("{MAPS}/m");
@@ -102,9 +102,9 @@ async fn what_is_shared_says_the_same() {
     for accept in FORMS {
         for query in ["", "&labelSelector=a%3Db", "&labelSelector=a%3Dc"] {
             let path = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={from}{query}");
-            let said = |pieces: Vec<Bytes>| -> Vec<u8> {
+            let said = |chunks: Vec<Bytes>| -> Vec<u8> {
                 // Ignore digits in tables, because ages change.
-                pieces.concat().into_iter().filter(|byte| !accept.contains("Table") || !byte.is_ascii_digit()).collect()
+                chunks.concat().into_iter().filter(|byte| !accept.contains("Table") || !byte.is_ascii_digit()).collect()
             };
             let alone = said(to_the_end(open(&api, &path, accept).await).await);
             let (first, second) = (open(&api, &path, accept).await, open(&api, &path, accept).await);
@@ -122,26 +122,26 @@ fn definition(versions: &[(&str, bool)]) -> Value {
         "versions": versions, "names": {"plural": "boats", "kind": "Boat"}}})
 }
 
-fn frames(pieces: &[Bytes]) -> Vec<String> {
-    let text = String::from_utf8(pieces.concat()).expect("text");
+fn frames(chunks: &[Bytes]) -> Vec<String> {
+    let text = String::from_utf8(chunks.concat()).expect("text");
     let frames = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("a frame"));
     frames.map(|frame| format!("{} {}", frame["type"], frame["object"]["metadata"]["name"]).replace('"', "")).collect()
 }
 
-async fn to_the_end(mut pieces: Pieces) -> Vec<Bytes> {
+async fn to_the_end(mut chunks: Chunks) -> Vec<Bytes> {
     let mut all = Vec::new();
-    while let Some(piece) = next(&mut pieces).await {
-        all.push(piece);
+    while let Some(chunk) = next(&mut chunks).await {
+        all.push(chunk);
     }
     all
 }
 
 #[tokio::test]
 async fn a_watch_ends_with_its_kind() {
-    let api = alone().await;
+    let api = standalone().await;
     post(&api, DEFINITIONS, &definition(&[("v1", true)])).await;
     post(&api, BOATS, &json!({"apiVersion": "rutter.dev/v1", "kind": "Boat", "metadata": {"name": "b"}})).await;
-    let pieces = open(&api, &format!("{BOATS}?watch=1"), FORMS[0]).await;
+    let chunks = open(&api, &format!("{BOATS}?watch=1"), FORMS[0]).await;
     let metadata = open(&api, &format!("{BOATS}?watch=1"), FORMS[4]).await;
     let mut maps = open(&api, &format!("{MAPS}?watch=1"), FORMS[0]).await;
     assert_eq!(ask(&api, "DELETE", &format!("{BOATS}/b"), &[], "").await.code, 200);
@@ -149,7 +149,7 @@ async fn a_watch_ends_with_its_kind() {
     ask(&api, "DELETE", &one, &[], "").await;
     ask(&api, "PATCH", &one, &[MERGE], r#"{"metadata": {"finalizers": null}}"#).await;
     assert_eq!(ask(&api, "GET", &one, &[], "").await.code, 404);
-    assert_eq!(frames(&to_the_end(pieces).await), ["ADDED b", "DELETED b"]);
+    assert_eq!(frames(&to_the_end(chunks).await), ["ADDED b", "DELETED b"]);
     assert!(!to_the_end(metadata).await.is_empty());
     assert_eq!(ask(&api, "GET", BOATS, &[], "").await.code, 404);
     assert_eq!(ask(&api, "GET", &format!("{BOATS}?watch=1"), &[], "").await.code, 404);
@@ -159,7 +159,7 @@ async fn a_watch_ends_with_its_kind() {
 
 #[tokio::test]
 async fn a_watch_ends_when_its_definition_says_something_else() {
-    let api = alone().await;
+    let api = standalone().await;
     post(&api, DEFINITIONS, &definition(&[("v1", true), ("v2", true)])).await;
     let v2 = BOATS.replace("v1", "v2");
     let mut first = open(&api, &format!("{BOATS}?watch=1"), FORMS[0]).await;
@@ -179,14 +179,14 @@ async fn a_watch_ends_when_its_definition_says_something_else() {
 
 /// A stalled watcher blocks no writer, and later gets the missed events from the log.
 #[tokio::test]
-async fn who_does_not_read_delays_nobody_and_misses_nothing() {
-    let api = alone().await;
+async fn a_stalled_watcher_blocks_no_writer_and_misses_no_event() {
+    let api = standalone().await;
     for accept in [FORMS[0], FORMS[1]] {
         let path = format!("{MAPS}?watch=1&resourceVersion={}", now(&api, MAPS).await);
         let (mut slow, mut quick) = (open(&api, &path, accept).await, open(&api, &path, accept).await);
         // More than the in-memory event buffer holds.
         let data = "x".repeat(1_000_000);
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         for number in 0..40 {
             let name = format!("big-{number}");
             post(&api, MAPS, &json!({"metadata": {"name": name}, "data": {"k": data}})).await;
@@ -194,12 +194,12 @@ async fn who_does_not_read_delays_nobody_and_misses_nothing() {
             for _ in 0..2 {
                 let frame = next(&mut quick).await.expect("a frame");
                 assert!(frame.len() > data.len() && frame.len() < data.len() + 4_096, "{}", frame.len());
-                told.push(fingerprint(&frame));
+                received.push(fingerprint(&frame));
             }
         }
-        for (at, told) in told.iter().enumerate() {
+        for (at, received) in received.iter().enumerate() {
             let frame = next(&mut slow).await.expect("a frame");
-            assert!(fingerprint(&frame) == *told, "{accept}: event {at}");
+            assert!(fingerprint(&frame) == *received, "{accept}: event {at}");
         }
         assert!(slow.next().now_or_never().is_none(), "that was all");
     }
@@ -213,16 +213,16 @@ fn fingerprint(frame: &Bytes) -> (usize, Bytes) {
 /// A stopping server ends watches at an event boundary, in every format.
 #[tokio::test]
 async fn watches_end_cleanly_with_the_server() {
-    let api = alone().await;
+    let api = standalone().await;
     post(&api, MAPS, &json!({"metadata": {"name": "m"}})).await;
     let mut all = Vec::new();
     for accept in FORMS {
-        let mut pieces = open(&api, &format!("{MAPS}?watch=1"), accept).await;
-        next(&mut pieces).await.expect("the present state");
-        all.push(pieces);
+        let mut chunks = open(&api, &format!("{MAPS}?watch=1"), accept).await;
+        next(&mut chunks).await.expect("the present state");
+        all.push(chunks);
     }
     api.end_streams();
-    for mut pieces in all {
-        assert!(next(&mut pieces).await.is_none(), "it ends, and no frame is cut");
+    for mut chunks in all {
+        assert!(next(&mut chunks).await.is_none(), "it ends, and no frame is cut");
     }
 }

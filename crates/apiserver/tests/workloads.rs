@@ -1,6 +1,6 @@
 //! Pods and Deployments: generation, status, scale, binding, graceful deletion, eviction, patches.
 
-use crate::serve::{Reply, alone, ask};
+use crate::serve::{Reply, ask, standalone};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ async fn bind(server: &ApiServer, name: &str) {
 
 #[tokio::test]
 async fn generation_counts_what_is_desired_and_status_stands_apart() {
-    let server = alone().await;
+    let server = standalone().await;
     let mut made = deployment("d");
     made["status"] = json!({"replicas": 7});
     let made = send(&server, "POST", DEPLOYMENTS, made).await.json();
@@ -62,7 +62,7 @@ async fn generation_counts_what_is_desired_and_status_stands_apart() {
 
 #[tokio::test]
 async fn patches_of_every_kind() {
-    let server = alone().await;
+    let server = standalone().await;
     send(&server, "POST", DEPLOYMENTS, deployment("d")).await;
     let one = format!("{DEPLOYMENTS}/d");
     let strategic = json!({"spec": {"template": {"spec": {"containers": [{"name": "side", "image": "s"}]}}}});
@@ -95,7 +95,7 @@ async fn patches_of_every_kind() {
 
 #[tokio::test]
 async fn scale_shows_and_sets_replicas() {
-    let server = alone().await;
+    let server = standalone().await;
     send(&server, "POST", DEPLOYMENTS, deployment("d")).await;
     let path = format!("{DEPLOYMENTS}/d/scale");
     let mut scale = get(&server, &path).await;
@@ -125,7 +125,7 @@ async fn scale_shows_and_sets_replicas() {
 
 #[tokio::test]
 async fn pods_are_given_time_to_end_where_they_run() {
-    let server = alone().await;
+    let server = standalone().await;
     let made = send(&server, "POST", PODS, pod("free")).await.json();
     assert_eq!((&made["status"]["phase"], &made["status"]["qosClass"]), (&json!("Pending"), &json!("BestEffort")));
     assert_eq!(made["spec"]["serviceAccountName"], "default");
@@ -153,7 +153,7 @@ async fn pods_are_given_time_to_end_where_they_run() {
 
 #[tokio::test]
 async fn unknown_fields_are_refused_warned_of_or_ignored() {
-    let server = alone().await;
+    let server = standalone().await;
     let path = "/api/v1/namespaces/default/configmaps";
     let bad = r#"{"metadata":{"name":"st","foo":1},"dta":{"a":"b"},"data":{"a":"1","a":"2"}}"#;
     let strict = ask(&server, "POST", &format!("{path}?fieldValidation=Strict"), &[], bad).await;
@@ -173,7 +173,7 @@ async fn unknown_fields_are_refused_warned_of_or_ignored() {
 
 #[tokio::test]
 async fn bodies_come_in_three_forms_and_names_can_be_drawn() {
-    let server = alone().await;
+    let server = standalone().await;
     let path = "/api/v1/namespaces/default/configmaps";
     let yaml =
         ask(&server, "POST", path, &["Content-Type: application/yaml"], "metadata: {name: y1}\ndata: {a: b}\n").await;
@@ -195,7 +195,7 @@ async fn bodies_come_in_three_forms_and_names_can_be_drawn() {
 
 #[tokio::test]
 async fn reviews_answer_from_the_same_rules() {
-    let server = alone().await;
+    let server = standalone().await;
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
     let review = json!({"spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}});
     let mine = send(&server, "POST", path, review.clone()).await;
@@ -212,7 +212,7 @@ async fn reviews_answer_from_the_same_rules() {
 
 #[tokio::test]
 async fn discovery_in_both_forms_with_a_tag() {
-    let server = alone().await;
+    let server = standalone().await;
     let v2 = "Accept: application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
     let whole = ask(&server, "GET", "/apis", &[v2], "").await;
     assert_eq!(whole.json()["kind"], "APIGroupDiscoveryList");
@@ -230,7 +230,7 @@ async fn discovery_in_both_forms_with_a_tag() {
 
 #[tokio::test]
 async fn a_daemon_sets_template_is_counted_whatever_its_writers_say() {
-    let server = alone().await;
+    let server = standalone().await;
     let sets = "/apis/apps/v1/namespaces/default/daemonsets";
     let counted = "deprecated.daemonset.template.generation";
     let count = |set: &Value| set["metadata"]["annotations"][counted].as_str().unwrap_or_default().to_owned();

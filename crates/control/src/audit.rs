@@ -4,7 +4,7 @@ use crate::config::AuditFile;
 use crate::error::ControlError;
 use crate::limits::{AUDIT_BYTES_MAX, AUDIT_GATHER};
 use api::audit::Policy;
-use apiserver::audit::sink::{Audit, Sink};
+use apiserver::audit::sink::{AuditConfig, Sink};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 ///
 /// # Errors
 /// If either cannot be.
-pub(crate) fn open(config: &AuditFile) -> Result<Audit, ControlError> {
+pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
     let broken = |path: &Path, why: String| ControlError::Audit { path: path.to_owned(), why };
     let read = |path: &PathBuf| {
         let text = std::fs::read(path).map_err(|why| broken(path, why.to_string()))?;
@@ -30,7 +30,7 @@ pub(crate) fn open(config: &AuditFile) -> Result<Audit, ControlError> {
     let waiting = Arc::new(Waiting::default());
     let taken = waiting.clone();
     drop(rt::blocking("audit", move || write_all(book, &taken)));
-    Ok(Audit { policy: Arc::new(policy), sink: Arc::new(Queue { waiting, blocking: config.blocking }) })
+    Ok(AuditConfig { policy: Arc::new(policy), sink: Arc::new(Queue { waiting, blocking: config.blocking }) })
 }
 
 /// Lines that wait for the disk. The writer is woken by the first of them and takes all that have gathered a moment later: a wake-up
@@ -97,7 +97,7 @@ impl Sink for Queue {
         true
     }
 
-    fn room(&self) -> Option<BoxFuture<'_, ()>> {
+    fn wait_for_capacity(&self) -> Option<BoxFuture<'_, ()>> {
         (self.blocking && self.full()).then(|| {
             async move {
                 loop {
@@ -190,12 +190,12 @@ mod tests {
         let line = Bytes::from(vec![b'x'; AUDIT_BYTES_MAX + 1]);
         let queue = |blocking| Queue { waiting: Arc::new(Waiting::default()), blocking };
         let (patient, hasty) = (queue(true), queue(false));
-        assert!(patient.room().is_none() && patient.take(line.clone()) && patient.take(line.clone()));
-        let mut waiting = patient.room().expect("it is full");
+        assert!(patient.wait_for_capacity().is_none() && patient.take(line.clone()) && patient.take(line.clone()));
+        let mut waiting = patient.wait_for_capacity().expect("it is full");
         assert!((&mut waiting).now_or_never().is_none());
         assert_eq!(patient.waiting.take().map(|lines| lines.len()), Some(2 * line.len()), "nothing is lost");
         assert!(waiting.now_or_never().is_some());
-        assert!(hasty.take(line.clone()) && !hasty.take(line) && hasty.room().is_none());
+        assert!(hasty.take(line.clone()) && !hasty.take(line) && hasty.wait_for_capacity().is_none());
     }
 
     #[test]

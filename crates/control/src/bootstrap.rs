@@ -39,7 +39,7 @@ impl ClusterBootstrap {
         while !stop.stopping() {
             if let Some(term) = self.member.leading() {
                 if completed != Some(term) {
-                    match apiserver::bootstrap::access(&self.api).await {
+                    match apiserver::bootstrap::ensure_default_policy(&self.api).await {
                         Ok(()) => completed = Some(term),
                         Err(why) => tracing::warn!(%why, "the roles that every cluster has could not be completed yet"),
                     }

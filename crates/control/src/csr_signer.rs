@@ -135,7 +135,7 @@ impl Certificates {
                 subresource,
                 ..AuthorizationAttributes::default()
             };
-            self.api.may(view, &user, &attempt)
+            self.api.is_authorized(view, &user, &attempt)
         };
         if *user.name == *wanted.name && may("selfnodeclient") {
             return Some("self kubelet client certificate");

@@ -10,7 +10,7 @@ use crate::operator::Operator;
 use crate::wait_for_release;
 use crate::wiring::{MemberParts, WiredMember, wire};
 use api::revision::Millis;
-use apiserver::http::{Identity as ServerIdentity, Server};
+use apiserver::http::{Server, ServerIdentity};
 use apiserver::server::ApiServer;
 use consensus::{Health, Member, MemberInfo, Tuning};
 use futures::future::BoxFuture;

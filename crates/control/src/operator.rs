@@ -14,7 +14,7 @@ use crate::submit::Actor;
 use api::command::Refusal;
 use api::revision::{Millis, Revision};
 use api::status::Status;
-use apiserver::handlers::operator::{Answer, Operation};
+use apiserver::handlers::operator::{Operation, OperationOutput};
 use bytes::Bytes;
 use consensus::MembershipEntry;
 use futures::future::{BoxFuture, join_all};
@@ -33,14 +33,14 @@ pub struct Operator {
 }
 
 impl apiserver::handlers::operator::Operator for Operator {
-    fn call(&self, operation: Operation) -> BoxFuture<'static, Result<Answer, Status>> {
+    fn call(&self, operation: Operation) -> BoxFuture<'static, Result<OperationOutput, Status>> {
         let operator = self.clone();
         async move { operator.answer(operation).await }.boxed()
     }
 }
 
 impl Operator {
-    async fn answer(&self, operation: Operation) -> Result<Answer, Status> {
+    async fn answer(&self, operation: Operation) -> Result<OperationOutput, Status> {
         let text = |name: &str| {
             let asked = operation.query.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
             asked.or_else(|| operation.body[name].as_str()).unwrap_or_default().to_owned()
@@ -48,16 +48,20 @@ impl Operator {
         let number = |name: &str| operation.body[name].as_u64().or_else(|| text(name).parse().ok());
         let by = Actor { actor: &operation.actor, agent: &operation.agent };
         match (operation.verb.as_str(), operation.change) {
-            ("status", false) => Ok(Answer::Value(value(&self.status().await))),
-            ("token", false) => Ok(Answer::Value(json!({"tokens": join_tokens::list(&self.door.member.view())}))),
-            ("token", true) => self.token(by, &text("role"), number("validSeconds"), None).await.map(Answer::Value),
-            ("member", false) => Ok(Answer::Value(json!({"members": members(&self.door.member.members())}))),
-            ("member/remove", true) => self.remove(by, &text("name")).await.map(Answer::Value),
+            ("status", false) => Ok(OperationOutput::Value(value(&self.status().await))),
+            ("token", false) => {
+                Ok(OperationOutput::Value(json!({"tokens": join_tokens::list(&self.door.member.view())})))
+            }
+            ("token", true) => {
+                self.token(by, &text("role"), number("validSeconds"), None).await.map(OperationOutput::Value)
+            }
+            ("member", false) => Ok(OperationOutput::Value(json!({"members": members(&self.door.member.members())}))),
+            ("member/remove", true) => self.remove(by, &text("name")).await.map(OperationOutput::Value),
             ("member/replace", true) => {
                 let force = operation.body["force"].as_bool().unwrap_or(false);
-                self.replace(by, &text("name"), force).await.map(Answer::Value)
+                self.replace(by, &text("name"), force).await.map(OperationOutput::Value)
             }
-            ("member/lead", true) => self.transfer_leadership(by, &text("name")).await.map(Answer::Value),
+            ("member/lead", true) => self.transfer_leadership(by, &text("name")).await.map(OperationOutput::Value),
             ("log", false) => self.log(number("from"), number("to"), number("after")).await,
             ("load", true) => {
                 let load = load_generator::Load {
@@ -67,7 +71,7 @@ impl Operator {
                     objects: number("objects"),
                     keep: operation.body["keep"].as_bool().unwrap_or(false),
                 };
-                load_generator::run(&self.door.member, &load).await.map(Answer::Value)
+                load_generator::run(&self.door.member, &load).await.map(OperationOutput::Value)
             }
             (verb, _) => Err(Status::new(404, "NotFound", format!("there is no operation {verb}"))),
         }
@@ -164,7 +168,7 @@ impl Operator {
 
     /// Entries from revision `from` to `to`, both included (after log index `after`, if it is given), a line of JSON each, a page at
     /// once; without bounds the newest.
-    async fn log(&self, from: Option<u64>, to: Option<u64>, after: Option<u64>) -> Result<Answer, Status> {
+    async fn log(&self, from: Option<u64>, to: Option<u64>, after: Option<u64>) -> Result<OperationOutput, Status> {
         let now = self.door.member.view().revision().0;
         let to = to.unwrap_or(u64::MAX);
         // What made the first revision that is kept went with what was before it.
@@ -178,7 +182,7 @@ impl Operator {
             Status::new(410, "Expired", message)
         };
         let lines = lines.ok_or_else(gone)?.into_iter().map(|line| Bytes::from(format!("{}\n", log_line(&line))));
-        Ok(Answer::Lines(stream::iter(lines).boxed()))
+        Ok(OperationOutput::Lines(stream::iter(lines).boxed()))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::operator::Operator;
 use crate::peers::Peers;
 use crate::stop::Stop;
 use crate::trust;
-use apiserver::audit::sink::Audit;
+use apiserver::audit::sink::AuditConfig;
 use apiserver::authentication::authenticator::Authenticator;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
@@ -40,7 +40,7 @@ pub struct MemberParts {
     pub sessions: Arc<dyn Sessions>,
     pub tuning: Tuning,
     /// `None`: no audit stream.
-    pub audit: Option<Audit>,
+    pub audit: Option<AuditConfig>,
     /// Who else knows tokens.
     pub others: Vec<Arc<dyn Authenticator>>,
 }
@@ -88,9 +88,14 @@ pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let nodes = open(&authority);
         let operator = Operator { door, peers };
         let (ways, operations) = (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
-        let trust = trust::of(&authority, others);
-        let parts =
-            ServerConfig { nodes: ways, operator: operations, audit, trust, ..ServerConfig::new(member.clone()) };
+        let authentication = trust::of(&authority, others);
+        let parts = ServerConfig {
+            nodes: ways,
+            operator: operations,
+            audit,
+            authentication,
+            ..ServerConfig::new(member.clone())
+        };
         Ok(WiredMember { member, api: ApiServer::new(parts), operator, authority, stop, tasks })
     })
 }

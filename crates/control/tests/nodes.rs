@@ -4,7 +4,7 @@ use api::object::key::Key as ObjectKey;
 use api::revision::{Millis, Revision};
 use api::user::AGENT;
 use apiserver::authentication::signer::Signer;
-use apiserver::streams::nodes::{Nodes as _, PodStream, What};
+use apiserver::streams::nodes::{Nodes as _, PodStream, StreamKind};
 use consensus::Member;
 use control::limits::{NODE_GRACE, NODE_POLL};
 use control::nodes::Nodes;
@@ -284,16 +284,16 @@ async fn streams_reach_the_node() {
         }
     });
     let stream = |what| PodStream { namespace: "ns".into(), pod: "p".into(), uid: String::new(), what };
-    let mut forward = nodes.open("n1", stream(What::Forward { port: 80 })).await.expect("opens");
+    let mut forward = nodes.open("n1", stream(StreamKind::Forward { port: 80 })).await.expect("opens");
     forward.write_all(b"hello").await.expect("sends");
     forward.shutdown().await.expect("ends");
     let mut heard = String::new();
     forward.read_to_string(&mut heard).await.expect("reads");
     assert_eq!(heard, "heard hello");
-    let attach = What::Attach { container: "c".into(), stdin: false, tty: false };
+    let attach = StreamKind::Attach { container: "c".into(), stdin: false, tty: false };
     let refused = nodes.open("n1", stream(attach)).await.map(|_| ()).expect_err("no such container");
     assert_eq!((refused.code, refused.message.as_str()), (404, "no such container"));
-    let absent = nodes.open("n9", stream(What::Forward { port: 80 })).await.map(|_| ()).expect_err("no session");
+    let absent = nodes.open("n9", stream(StreamKind::Forward { port: 80 })).await.map(|_| ()).expect_err("no session");
     assert_eq!(absent.code, 503);
 }
 

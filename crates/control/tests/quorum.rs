@@ -1,5 +1,5 @@
 //! Three whole members in one process on loopback: found, join, agree, serve a node through any of them, lose the leader, go on.
-use apiserver::handlers::operator::{Answer, Operation, Operator as _};
+use apiserver::handlers::operator::{Operation, OperationOutput, Operator as _};
 use control::config::{Begin, Config};
 use control::error::ControlError;
 use control::member::{Running, start};
@@ -30,8 +30,8 @@ fn config(name: &str, dir: &Path, begin: Begin) -> Config {
 async fn ask(running: &Running, verb: &str, change: bool, body: Value) -> Value {
     let operation = Operation { actor: "somebody".into(), verb: verb.into(), change, body, ..Operation::default() };
     match running.operator().call(operation).await {
-        Ok(Answer::Value(value)) => value,
-        Ok(Answer::Lines(_)) => panic!("lines"),
+        Ok(OperationOutput::Value(value)) => value,
+        Ok(OperationOutput::Lines(_)) => panic!("lines"),
         Err(status) => panic!("{status}"),
     }
 }
@@ -153,8 +153,8 @@ async fn a_member_is_replaced_by_one_of_its_name() {
         let (actor, verb) = ("somebody".into(), "member/replace".into());
         let operation = Operation { actor, verb, change: true, body, ..Operation::default() };
         match second.operator().call(operation).await {
-            Ok(Answer::Value(value)) => Ok(value["token"].as_str().expect("a token").to_owned()),
-            Ok(Answer::Lines(_)) => panic!("lines"),
+            Ok(OperationOutput::Value(value)) => Ok(value["token"].as_str().expect("a token").to_owned()),
+            Ok(OperationOutput::Lines(_)) => panic!("lines"),
             Err(status) => Err(status.message.clone()),
         }
     };
@@ -208,7 +208,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
 
 async fn the_log_names_members_and_who_changed_them(running: &Running) {
     let operation = Operation { verb: "log".into(), query: vec![("from".into(), "1".into())], ..Operation::default() };
-    let Ok(Answer::Lines(lines)) = running.operator().call(operation).await else { panic!("no lines") };
+    let Ok(OperationOutput::Lines(lines)) = running.operator().call(operation).await else { panic!("no lines") };
     let lines: Vec<Value> = lines.map(|line| serde_json::from_slice(&line).expect("JSON")).collect().await;
     let ids =
         |line: &Value| line["members"].as_array().expect("members").iter().map(|each| each["id"].clone()).collect();

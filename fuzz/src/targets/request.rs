@@ -1,7 +1,7 @@
 //! Fuzzes an in-process API server with whole requests: `METHOD PATH`, headers, an empty line, the body. No request may
 //! panic.
 use api::user::UserInfo;
-use apiserver::http::request::{Content, Pieces, Request};
+use apiserver::http::request::{Chunks, Content, Request};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use bytes::Bytes;
@@ -69,25 +69,25 @@ async fn answered(server: &ApiServer, request: Request) {
     let code = response.code.as_u16();
     match response.content {
         Content::Whole(bytes) => {
-            let told = String::from_utf8_lossy(&bytes);
-            assert!(!told.contains("request handler panicked"), "{method} {uri}: {told}");
+            let text = String::from_utf8_lossy(&bytes);
+            assert!(!text.contains("request handler panicked"), "{method} {uri}: {text}");
             let json = response.headers.get("content-type").is_some_and(|kind| kind == "application/json");
             if json && !(300..400).contains(&code) {
                 serde_json::from_slice::<serde_json::Value>(&bytes)
-                    .unwrap_or_else(|why| panic!("{uri}: {why}: {told}"));
+                    .unwrap_or_else(|error| panic!("{uri}: {error}: {text}"));
             }
         }
-        Content::Pieces(pieces) => drop(some(pieces).await),
+        Content::Chunks(chunks) => drop(some(chunks).await),
         Content::Upgrade(_) => {}
     }
 }
 
 /// Reads the chunks that are ready, without waiting.
-async fn some(mut pieces: Pieces) -> usize {
+async fn some(mut chunks: Chunks) -> usize {
     let mut size = 0;
     for _ in 0..PIECES_MAX {
-        match pieces.next().now_or_never() {
-            Some(Some(piece)) => size += piece.len(),
+        match chunks.next().now_or_never() {
+            Some(Some(chunk)) => size += chunk.len(),
             _ => break,
         }
     }

@@ -23,7 +23,7 @@ pub fn run(bytes: &[u8]) {
         assert_eq!(Millis::parse(&time.rfc3339_micro()).map(|again| again.0 / 1_000), Some(time.0 / 1_000));
     }
     let _ = info::parse(text);
-    let _ = info::as_of(text);
+    let _ = info::split_as_of(text);
     let _ = Parameters::parse(Some(text)).map(|query| query.signed("limit"));
     let mut value = json!({"a": {"b": [1, {"c": "d"}]}, "spec": {}});
     if jsonpath::understood(text) {

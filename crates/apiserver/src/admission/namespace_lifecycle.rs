@@ -24,21 +24,21 @@ fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionRes
 ///
 /// # Errors
 /// 404 if the namespace does not exist, 403 if it is terminating.
-pub async fn check_namespace_active(call: &ResourceRequest, view: &View, name: &str) -> Result<(), Status> {
-    let namespace = call.target.namespace.as_str();
+pub async fn check_namespace_active(request: &ResourceRequest, view: &View, name: &str) -> Result<(), Status> {
+    let namespace = request.target.namespace.as_str();
     if namespace.is_empty() {
         return Ok(());
     }
     let found = match view.get("namespaces", "", namespace) {
         Some(found) => Some(found.clone()),
-        None => consistency::newest(&call.room).await?.get("namespaces", "", namespace).cloned(),
+        None => consistency::newest(&request.state).await?.get("namespaces", "", namespace).cloned(),
     };
     let found = found.ok_or_else(|| Status::not_found("", "namespaces", namespace))?;
     if found.facet.deleting.is_none() {
         return Ok(());
     }
     let reason = format!("unable to create new content in namespace {namespace} because it is being terminated");
-    let mut status = Status::forbidden(&call.kind.group, &call.kind.plural, name, &reason);
+    let mut status = Status::forbidden(&request.kind.group, &request.kind.plural, name, &reason);
     let message = format!("namespace {namespace} is being terminated");
     status.causes = vec![Cause { reason: "NamespaceTerminating", message, field: "metadata.namespace".into() }];
     Err(status)

@@ -18,7 +18,7 @@ const REASON: &str = "authorization.k8s.io/reason";
 /// One line of the audit log.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Event<'a> {
+pub(super) struct AuditEvent<'a> {
     kind: &'static str,
     api_version: &'static str,
     level: &'static str,
@@ -28,16 +28,16 @@ pub(super) struct Event<'a> {
     #[serde(rename = "requestURI")]
     request_uri: &'a str,
     verb: &'a str,
-    user: Shown<'a>,
+    user: AuditUser<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    impersonated_user: Option<Shown<'a>>,
+    impersonated_user: Option<AuditUser<'a>>,
     #[serde(rename = "sourceIPs", skip_serializing_if = "Option::is_none")]
     source_ips: Option<[IpAddr; 1]>,
     user_agent: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) object_ref: Option<Reference<'a>>,
+    pub(super) object_ref: Option<ObjectReference<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) response_status: Option<Answer>,
+    pub(super) response_status: Option<ResponseStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) request_object: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,7 +51,7 @@ pub(super) struct Event<'a> {
 /// The requested object. Empty fields are omitted.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Reference<'a> {
+pub(super) struct ObjectReference<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     resource: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -72,20 +72,20 @@ pub(super) struct Reference<'a> {
 
 /// The HTTP status code, and the other fields if the response is a Status.
 #[derive(Serialize)]
-pub(super) struct Answer {
+pub(super) struct ResponseStatus {
     metadata: Empty,
     code: u16,
     #[serde(flatten)]
-    pub(super) said: BTreeMap<&'static str, Value>,
+    pub(super) status_fields: BTreeMap<&'static str, Value>,
 }
 
 #[derive(Serialize)]
 struct Empty {}
 
 /// Serializes as Kubernetes' `UserInfo`; as `{}` for an unauthenticated request.
-struct Shown<'a>(Option<&'a UserInfo>);
+struct AuditUser<'a>(Option<&'a UserInfo>);
 
-impl Serialize for Shown<'_> {
+impl Serialize for AuditUser<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         use serde::ser::SerializeMap as _;
         let mut map = serializer.serialize_map(None)?;
@@ -102,23 +102,23 @@ impl Serialize for Shown<'_> {
     }
 }
 
-impl<'a> Event<'a> {
+impl<'a> AuditEvent<'a> {
     /// Fills all fields except the request and response objects and the Status details.
-    pub(super) fn new(trail: &'a RequestContext, stage: Stage, level: Level, code: u16) -> Self {
+    pub(super) fn new(context: &'a RequestContext, stage: Stage, level: Level, code: u16) -> Self {
         let ended = stage != Stage::RequestReceived;
         Self {
             kind: "Event",
             api_version: "audit.k8s.io/v1",
             level: level.text(),
-            audit_id: &trail.audit_id,
+            audit_id: &context.audit_id,
             stage: stage.text(),
-            request_uri: trail.uri(),
-            verb: trail.verb,
-            user: Shown(trail.user.as_ref()),
-            impersonated_user: trail.acts_as.as_ref().map(|user| Shown(Some(user))),
-            source_ips: trail.from.map(|from| [from]),
-            user_agent: agent(trail.agent.as_ref()),
-            object_ref: trail.target.as_ref().map(|target| Reference {
+            request_uri: context.uri(),
+            verb: context.verb,
+            user: AuditUser(context.user.as_ref()),
+            impersonated_user: context.impersonated.as_ref().map(|user| AuditUser(Some(user))),
+            source_ips: context.from.map(|from| [from]),
+            user_agent: agent(context.agent.as_ref()),
+            object_ref: context.target.as_ref().map(|target| ObjectReference {
                 resource: &target.resource,
                 namespace: Cow::Borrowed(&target.namespace),
                 name: Cow::Borrowed(&target.name),
@@ -128,12 +128,12 @@ impl<'a> Event<'a> {
                 resource_version: Cow::Borrowed(""),
                 subresource: &target.subresource,
             }),
-            response_status: ended.then(|| Answer { metadata: Empty {}, code, said: BTreeMap::new() }),
+            response_status: ended.then(|| ResponseStatus { metadata: Empty {}, code, status_fields: BTreeMap::new() }),
             request_object: None,
             response_object: None,
-            request_received_timestamp: Millis(trail.received).rfc3339_micro(),
+            request_received_timestamp: Millis(context.received).rfc3339_micro(),
             stage_timestamp: Millis(rt::wall()).rfc3339_micro(),
-            annotations: if ended { decision(trail) } else { BTreeMap::new() },
+            annotations: if ended { decision(context) } else { BTreeMap::new() },
         }
     }
 
@@ -151,7 +151,7 @@ impl<'a> Event<'a> {
 const LINE_BYTES: usize = 1_024;
 
 /// The authorization annotations. A request without an allowing rule counts as forbidden.
-fn decision(trail: &RequestContext) -> BTreeMap<&'static str, &str> {
-    let (decision, reason) = trail.rule.as_ref().map_or(("forbid", ""), |rule| ("allow", &**rule));
+fn decision(context: &RequestContext) -> BTreeMap<&'static str, &str> {
+    let (decision, reason) = context.rule.as_ref().map_or(("forbid", ""), |rule| ("allow", &**rule));
     BTreeMap::from([(DECISION, decision), (REASON, reason)])
 }

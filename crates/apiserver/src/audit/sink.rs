@@ -10,14 +10,14 @@ pub trait Sink: Send + Sync {
     fn take(&self, line: Bytes) -> bool;
 
     /// A full sink in blocking mode returns a future that completes when it has capacity. `None`: no need to wait.
-    fn room(&self) -> Option<BoxFuture<'_, ()>> {
+    fn wait_for_capacity(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }
 }
 
 /// The audit policy and its backend.
 #[derive(Clone)]
-pub struct Audit {
+pub struct AuditConfig {
     pub policy: Arc<Policy>,
     pub sink: Arc<dyn Sink>,
 }

@@ -30,39 +30,39 @@ impl BootstrapTokens {
 
 impl Authenticator for BootstrapTokens {
     fn authenticate<'a>(&'a self, token: &'a str, _audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
-        let known = async move {
-            let Some((id, secret)) = parts(token) else { return Ok(None) };
+        let result = async move {
+            let Some((id, secret)) = split_token(token) else { return Ok(None) };
             let now = Millis(rt::wall());
-            let mut user = proved(&self.member.view(), id, secret, now);
+            let mut user = check_secret(&self.member.view(), id, secret, now);
             if user.is_none() && self.member.leading().is_none() {
                 // This follower may lag behind the member that created the token.
-                user = proved(&*self.member.linearizable().await.map_err(|why| why.0)?, id, secret, now);
+                user = check_secret(&*self.member.linearizable().await.map_err(|error| error.0)?, id, secret, now);
             }
             Ok(user.map(|user| TokenInfo { user, audiences: Vec::new() }))
         };
-        known.boxed()
+        result.boxed()
     }
 }
 
 /// Splits a token into its id (6 characters) and secret (16 characters).
-fn parts(token: &str) -> Option<(&str, &str)> {
+fn split_token(token: &str) -> Option<(&str, &str)> {
     let (id, secret) = token.split_once('.')?;
-    let fine = |text: &str| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-    (id.len() == 6 && secret.len() == 16 && fine(id) && fine(secret)).then_some((id, secret))
+    let valid = |text: &str| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    (id.len() == 6 && secret.len() == 16 && valid(id) && valid(secret)).then_some((id, secret))
 }
 
-fn proved(view: &View, id: &str, secret: &str, now: Millis) -> Option<UserInfo> {
+fn check_secret(view: &View, id: &str, secret: &str, now: Millis) -> Option<UserInfo> {
     let object = view.get("secrets", NAMESPACE, &format!("bootstrap-token-{id}"))?;
-    let kept = object.value();
-    let data = |member: &str| String::from_utf8(STANDARD.decode(kept["data"][member].as_str()?).ok()?).ok();
+    let stored = object.value();
+    let data = |member: &str| String::from_utf8(STANDARD.decode(stored["data"][member].as_str()?).ok()?).ok();
     let same = |left: &str, right: &str| {
         digest(&SHA256, left.as_bytes()).as_ref() == digest(&SHA256, right.as_bytes()).as_ref()
     };
     let good = object.facet.deleting.is_none()
-        && kept["type"] == "bootstrap.kubernetes.io/token"
+        && stored["type"] == "bootstrap.kubernetes.io/token"
         // Compare digests, so that timing reveals nothing about the secret.
-        && data("token-secret").is_some_and(|kept| !kept.is_empty() && same(&kept, secret))
-        && data("token-id").is_some_and(|kept| kept == id)
+        && data("token-secret").is_some_and(|stored| !stored.is_empty() && same(&stored, secret))
+        && data("token-id").is_some_and(|stored| stored == id)
         && data("expiration").is_none_or(|text| text.is_empty() || Millis::parse(&text).is_some_and(|at| at > now))
         && data("usage-bootstrap-authentication").as_deref() == Some("true");
     if !good {
@@ -78,10 +78,10 @@ fn groups(extra: &str) -> Option<Vec<String>> {
     let mut groups: Vec<String> = vec![GROUP.into()];
     for group in extra.split(',').filter(|group| !group.is_empty()) {
         let tail = group.strip_prefix("system:bootstrappers:")?;
-        let fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, ':' | '-');
+        let valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, ':' | '-');
         let ends = tail.starts_with(|c: char| c.is_ascii_alphanumeric())
             && tail.ends_with(|c: char| c.is_ascii_alphanumeric());
-        if !ends || !tail.chars().all(fine) {
+        if !ends || !tail.chars().all(valid) {
             return None;
         }
         groups.push(group.into());

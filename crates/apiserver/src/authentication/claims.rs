@@ -10,7 +10,7 @@ const LEGACY: &str = "kubernetes.io/serviceaccount/";
 
 /// An object by name and uid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Named {
+pub struct NameAndUid {
     pub name: String,
     /// Empty matches any uid.
     pub uid: String,
@@ -26,10 +26,10 @@ pub struct Claims {
     pub expires: Option<u64>,
     pub id: String,
     pub namespace: String,
-    pub account: Named,
-    pub pod: Option<Named>,
-    pub node: Option<Named>,
-    pub secret: Option<Named>,
+    pub account: NameAndUid,
+    pub pod: Option<NameAndUid>,
+    pub node: Option<NameAndUid>,
+    pub secret: Option<NameAndUid>,
 }
 
 impl Claims {
@@ -37,12 +37,12 @@ impl Claims {
     #[must_use]
     pub fn to_value(&self) -> Value {
         let subject = format!("system:serviceaccount:{}:{}", self.namespace, self.account.name);
-        let shown = |named: &Named| {
-            let mut shown = Map::from_iter([("name".to_owned(), named.name.as_str().into())]);
+        let encoded = |named: &NameAndUid| {
+            let mut encoded = Map::from_iter([("name".to_owned(), named.name.as_str().into())]);
             if !named.uid.is_empty() {
-                shown.insert("uid".into(), named.uid.as_str().into());
+                encoded.insert("uid".into(), named.uid.as_str().into());
             }
-            Value::Object(shown)
+            Value::Object(encoded)
         };
         let Some(expires) = self.expires else {
             let secret = self.secret.as_ref().map_or("", |secret| secret.name.as_str());
@@ -50,10 +50,10 @@ impl Claims {
                 format!("{LEGACY}secret.name"): secret, format!("{LEGACY}service-account.name"): self.account.name,
                 format!("{LEGACY}service-account.uid"): self.account.uid});
         };
-        let mut private = json!({"namespace": self.namespace, "serviceaccount": shown(&self.account)});
+        let mut private = json!({"namespace": self.namespace, "serviceaccount": encoded(&self.account)});
         for (member, bound) in [("pod", &self.pod), ("node", &self.node), ("secret", &self.secret)] {
             if let Some(bound) = bound {
-                private[member] = shown(bound);
+                private[member] = encoded(bound);
             }
         }
         json!({"iss": ISSUER, "sub": subject, "aud": self.audiences, "iat": self.issued, "nbf": self.not_before,
@@ -64,14 +64,14 @@ impl Claims {
     #[must_use]
     pub fn read(claims: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let named = |value: &Value| Named { name: text(&value["name"]), uid: text(&value["uid"]) };
+        let named = |value: &Value| NameAndUid { name: text(&value["name"]), uid: text(&value["uid"]) };
         let optional = |value: &Value| value.is_object().then(|| named(value));
         // Timestamps may have a fraction.
         let seconds = |value: &Value| value.as_u64().or_else(|| value.as_f64().map(|seconds| seconds.max(0.0) as u64));
         let read = if claims["iss"] == LEGACY_ISSUER {
             let legacy = |member: &str| text(&claims[format!("{LEGACY}{member}")]);
-            let account = Named { name: legacy("service-account.name"), uid: legacy("service-account.uid") };
-            let secret = Some(Named { name: legacy("secret.name"), uid: String::new() });
+            let account = NameAndUid { name: legacy("service-account.name"), uid: legacy("service-account.uid") };
+            let secret = Some(NameAndUid { name: legacy("secret.name"), uid: String::new() });
             Self { namespace: legacy("namespace"), account, secret, ..Self::default() }
         } else {
             let private = &claims["kubernetes.io"];
@@ -89,16 +89,16 @@ impl Claims {
                 secret: optional(&private["secret"]),
             }
         };
-        let whole = !read.namespace.is_empty() && !read.account.name.is_empty() && !read.account.uid.is_empty();
+        let complete = !read.namespace.is_empty() && !read.account.name.is_empty() && !read.account.uid.is_empty();
         let subject = format!("system:serviceaccount:{}:{}", read.namespace, read.account.name);
-        (whole && claims["sub"] == subject).then_some(read)
+        (complete && claims["sub"] == subject).then_some(read)
     }
 
     /// Checks `exp` and `nbf`, allowing one minute of clock skew.
     ///
     /// # Errors
     /// Kubernetes' message.
-    pub fn timely(&self, now: Millis) -> Result<(), String> {
+    pub fn check_validity_period(&self, now: Millis) -> Result<(), String> {
         let (now, leeway) = (now.0 / 1_000, crate::limits::TOKEN_LEEWAY.as_secs());
         if self.expires.is_some_and(|expires| now > expires.saturating_add(leeway)) {
             return Err("service account token has expired".into());
@@ -114,8 +114,8 @@ impl Claims {
 mod tests {
     use super::*;
 
-    fn named(name: &str, uid: &str) -> Named {
-        Named { name: name.into(), uid: uid.into() }
+    fn named(name: &str, uid: &str) -> NameAndUid {
+        NameAndUid { name: name.into(), uid: uid.into() }
     }
 
     #[test]
@@ -145,7 +145,7 @@ mod tests {
             other[member] = bad;
             assert_eq!(Claims::read(&other), None, "{member}");
         }
-        let at = |seconds: u64| bound.timely(Millis(seconds * 1_000));
+        let at = |seconds: u64| bound.check_validity_period(Millis(seconds * 1_000));
         assert!(at(5).is_ok() && at(69).is_ok());
         assert_eq!(at(70), Err("service account token has expired".into()));
     }

@@ -1,9 +1,9 @@
 //! Parses the configuration of external authenticators: an AuthenticationConfiguration (apiserver.config.k8s.io) for
 //! OIDC issuers, and a kubeconfig for a token webhook. The caller reads the files.
 use super::authenticator::Authenticator;
-use super::oidc::{Claim, Issuer, Oidc};
+use super::oidc::{ClaimMapping, IssuerConfig, Oidc};
 use super::webhook::Webhook;
-use crate::outbound_https::Client;
+use crate::outbound_https::HttpsClient;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
@@ -37,10 +37,10 @@ pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, 
     }
     let mut all: Vec<Arc<dyn Authenticator>> = Vec::with_capacity(list.len());
     for (number, jwt) in list.iter().enumerate() {
-        let wrong = |why: String| format!("jwt[{number}]: {why}");
+        let wrong = |error: String| format!("jwt[{number}]: {error}");
         let issuer = issuer(jwt).map_err(wrong)?;
         let own = jwt["issuer"]["certificateAuthority"].as_str().filter(|pem| !pem.is_empty()).map(str::as_bytes);
-        let client = Client::new(own.unwrap_or(roots), None).map_err(wrong)?;
+        let client = HttpsClient::new(own.unwrap_or(roots), None).map_err(wrong)?;
         all.push(Arc::new(Oidc::new(issuer, client)));
     }
     Ok(all)
@@ -50,7 +50,7 @@ pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, 
 ///
 /// # Errors
 /// A description of the invalid field.
-pub fn issuer(jwt: &Value) -> Result<Issuer, String> {
+pub fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
     let text = |pointer: &str| jwt.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
     if let Some(known) = EXPRESSIONS.iter().find(|pointer| jwt.pointer(pointer).is_some()) {
         return Err(format!("{known}: expressions are not supported; name a claim"));
@@ -64,14 +64,14 @@ pub fn issuer(jwt: &Value) -> Result<Issuer, String> {
     if audiences.is_empty() {
         return Err("issuer.audiences: at least one is required".into());
     }
-    let claim = |member: &str| -> Result<Claim, String> {
+    let claim = |member: &str| -> Result<ClaimMapping, String> {
         let name = text(&format!("/claimMappings/{member}/claim"));
         let prefix = jwt["claimMappings"][member]["prefix"].as_str();
         // Unprefixed names can collide with the cluster's own users, so an empty prefix must be explicit.
         if !name.is_empty() && prefix.is_none() {
             return Err(format!("claimMappings.{member}.prefix is required when claim is set; it may be empty"));
         }
-        Ok(Claim { name, prefix: prefix.unwrap_or_default().to_owned() })
+        Ok(ClaimMapping { name, prefix: prefix.unwrap_or_default().to_owned() })
     };
     let username = claim("username")?;
     if username.name.is_empty() {
@@ -85,7 +85,7 @@ pub fn issuer(jwt: &Value) -> Result<Issuer, String> {
             _ => return Err("claimValidationRules: each needs claim and requiredValue".into()),
         }
     }
-    Ok(Issuer {
+    Ok(IssuerConfig {
         url,
         discovery: text("/issuer/discoveryURL"),
         audiences,
@@ -119,7 +119,8 @@ pub fn webhook(
     let server = server.ok_or("cluster.server must begin with https://")?;
     let pem = |of: &Value, member: &str| -> Result<Option<Vec<u8>>, String> {
         if let Some(data) = of[format!("{member}-data")].as_str() {
-            let decoded = STANDARD.decode(data).map_err(|why| format!("{member}-data is not valid base64: {why}"))?;
+            let decoded =
+                STANDARD.decode(data).map_err(|error| format!("{member}-data is not valid base64: {error}"))?;
             return Ok(Some(decoded));
         }
         of[member].as_str().map(|path| read(path).map(String::into_bytes)).transpose()
@@ -127,12 +128,13 @@ pub fn webhook(
     let authority = pem(&cluster, "certificate-authority")?.unwrap_or_else(|| roots.to_vec());
     let own = pem(&user, "client-certificate")?.zip(pem(&user, "client-key")?);
     let own = own.as_ref().map(|(certificate, key)| (certificate.as_slice(), key.as_slice()));
-    let client = Client::new(&authority, own)?;
+    let client = HttpsClient::new(&authority, own)?;
     let bearer = user["token"].as_str().unwrap_or_default().to_owned();
     Ok(Arc::new(Webhook::new(server.to_owned(), client, bearer)))
 }
 
 fn yaml(text: &str) -> Result<Value, String> {
-    let parsed = api::codec::yaml::parse(text.as_bytes()).map_err(|why| format!("invalid YAML: {}", why.message))?;
+    let parsed =
+        api::codec::yaml::parse(text.as_bytes()).map_err(|error| format!("invalid YAML: {}", error.message))?;
     Ok(parsed.value)
 }

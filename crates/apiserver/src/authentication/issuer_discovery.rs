@@ -11,25 +11,26 @@ use serde_json::json;
 pub const CONFIGURATION: &str = "/.well-known/openid-configuration";
 pub const KEYS: &str = "/openid/v1/jwks";
 /// The keys change only with the cluster's CA, so clients may cache them for an hour.
-const KEPT: &str = "public, max-age=3600";
+const CACHE_POLICY: &str = "public, max-age=3600";
 const KEY_SET: &str = "application/jwk-set+json";
 
 #[must_use]
 pub fn configuration() -> Response {
     let body = json!({"issuer": ISSUER, "jwks_uri": format!("{ISSUER}{KEYS}"), "response_types_supported": ["id_token"],
         "subject_types_supported": ["public"], "id_token_signing_alg_values_supported": ["ES256"]});
-    Response::new(200, JSON, Content::Whole(body.to_string().into())).with(CACHE_CONTROL, KEPT)
+    Response::new(200, JSON, Content::Whole(body.to_string().into())).with(CACHE_CONTROL, CACHE_POLICY)
 }
 
 /// # Errors
 /// 406 if the client does not accept a JWK set.
 pub fn key_set(accept: Option<&str>, key: &PublicKey) -> Result<Response, Status> {
-    let mut asked =
+    let mut accepted =
         accept.unwrap_or("*/*").split(',').map(|clause| clause.split(';').next().unwrap_or_default().trim());
-    if !asked.any(|media| matches!(media, "" | "*/*" | "application/*" | KEY_SET)) {
+    if !accepted.any(|media| matches!(media, "" | "*/*" | "application/*" | KEY_SET)) {
         let message = format!("406: Not Acceptable\n\nAvailable representations: {KEY_SET}");
         return Err(Status::new(406, "NotAcceptable", message).detailed());
     }
-    let body = json!({"keys": [key.shown()]}).to_string();
-    Ok(Response::new(200, HeaderValue::from_static(KEY_SET), Content::Whole(body.into())).with(CACHE_CONTROL, KEPT))
+    let body = json!({"keys": [key.to_jwk()]}).to_string();
+    Ok(Response::new(200, HeaderValue::from_static(KEY_SET), Content::Whole(body.into()))
+        .with(CACHE_CONTROL, CACHE_POLICY))
 }

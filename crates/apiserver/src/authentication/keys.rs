@@ -36,7 +36,7 @@ impl PublicKey {
 
     /// The signing keys of a JSON Web Key Set. Unsupported key types are skipped.
     #[must_use]
-    pub fn of_set(set: &Value) -> Vec<Self> {
+    pub fn from_jwks(set: &Value) -> Vec<Self> {
         let keys = set["keys"].as_array().into_iter().flatten();
         keys.filter(|key| key["use"].as_str().is_none_or(|used| used == "sig")).filter_map(Self::of).collect()
     }
@@ -61,7 +61,7 @@ impl PublicKey {
     }
 
     #[must_use]
-    pub fn shown(&self) -> Value {
+    pub fn to_jwk(&self) -> Value {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         match &self.material {
             Material::P256(point) => json!({"use": "sig", "kty": "EC", "kid": self.id, "crv": "P-256", "alg": "ES256",

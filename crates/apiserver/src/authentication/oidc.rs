@@ -3,8 +3,8 @@
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::jwt::{Jwt, audiences};
 use super::keys::PublicKey;
-use crate::limits::{ISSUER_ASK_AGAIN, ISSUER_KEYS_KEPT};
-use crate::outbound_https::Client;
+use crate::limits::{ISSUER_KEYS_TTL, ISSUER_REFRESH_MIN};
+use crate::outbound_https::HttpsClient;
 use api::user::UserInfo;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -14,15 +14,15 @@ use tokio::sync::Mutex;
 
 /// The configuration of one issuer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Issuer {
+pub struct IssuerConfig {
     /// The `iss` claim of its tokens. Also the base of the discovery URL, unless `discovery` is set.
     pub url: String,
     pub discovery: String,
     /// A token must have one of these audiences.
     pub audiences: Vec<String>,
     /// The claims that hold the user's name, groups and uid; empty if not mapped.
-    pub username: Claim,
-    pub groups: Claim,
+    pub username: ClaimMapping,
+    pub groups: ClaimMapping,
     pub uid: String,
     /// Claim names with their required values.
     pub required: Vec<(String, String)>,
@@ -30,27 +30,27 @@ pub struct Issuer {
 
 /// A claim name, and a prefix to add to its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Claim {
+pub struct ClaimMapping {
     pub name: String,
     pub prefix: String,
 }
 
 pub struct Oidc {
-    issuer: Issuer,
-    client: Client,
-    keys: Mutex<Fetched>,
+    issuer: IssuerConfig,
+    client: HttpsClient,
+    keys: Mutex<CachedKeys>,
 }
 
 /// The issuer's keys and the time of the last fetch.
 #[derive(Default)]
-struct Fetched {
+struct CachedKeys {
     at: Option<rt::Instant>,
     keys: Arc<Vec<PublicKey>>,
 }
 
 impl Oidc {
     #[must_use]
-    pub fn new(issuer: Issuer, client: Client) -> Self {
+    pub fn new(issuer: IssuerConfig, client: HttpsClient) -> Self {
         Self { issuer, client, keys: Mutex::default() }
     }
 
@@ -63,45 +63,50 @@ impl Oidc {
             match self.fetch().await {
                 Ok(keys) => fetched.keys = Arc::new(keys),
                 // Cached keys remain valid while the issuer is unreachable.
-                Err(why) if fetched.keys.is_empty() => {
+                Err(error) if fetched.keys.is_empty() => {
                     fetched.at = None;
                     tracing::warn!(
                         issuer = self.issuer.url,
-                        why,
+                        error,
                         "cannot fetch the OIDC issuer's keys; rejecting its tokens"
                     );
-                    return Err(format!("oidc: fetching keys {why}"));
+                    return Err(format!("oidc: fetching keys {error}"));
                 }
-                Err(why) => tracing::warn!(why, "cannot refresh the OIDC issuer's keys; using the cached keys"),
+                Err(error) => tracing::warn!(
+                    issuer = self.issuer.url,
+                    error,
+                    "cannot refresh the OIDC issuer's keys; using the cached keys"
+                ),
             }
         }
         Ok(fetched.keys.clone())
     }
 
     async fn fetch(&self) -> Result<Vec<PublicKey>, String> {
-        let Issuer { url, discovery, .. } = &self.issuer;
+        let IssuerConfig { url, discovery, .. } = &self.issuer;
         let at = if discovery.is_empty() {
             format!("{}/.well-known/openid-configuration", url.trim_end_matches('/'))
         } else {
             discovery.clone()
         };
-        let told = self.client.ask(&at, None, None).await?;
-        if told["issuer"] != url.as_str() {
-            return Err(format!("{at}: the discovery document belongs to another issuer: {}", told["issuer"]));
+        let document = self.client.request_json(&at, None, None).await?;
+        if document["issuer"] != url.as_str() {
+            return Err(format!("{at}: the discovery document belongs to another issuer: {}", document["issuer"]));
         }
-        let keys = told["jwks_uri"].as_str().ok_or_else(|| format!("{at}: the discovery document has no jwks_uri"))?;
-        Ok(PublicKey::of_set(&self.client.ask(keys, None, None).await?))
+        let keys =
+            document["jwks_uri"].as_str().ok_or_else(|| format!("{at}: the discovery document has no jwks_uri"))?;
+        Ok(PublicKey::from_jwks(&self.client.request_json(keys, None, None).await?))
     }
 
-    async fn known(&self, token: &str) -> TokenResult {
+    async fn check_token(&self, token: &str) -> TokenResult {
         let Some(read) = Jwt::read(token).filter(|read| read.issuer() == self.issuer.url) else { return Ok(None) };
-        let keys = self.keys(ISSUER_KEYS_KEPT).await?;
-        let claims = match read.proved(&*keys) {
+        let keys = self.keys(ISSUER_KEYS_TTL).await?;
+        let claims = match read.verify(&*keys) {
             Some(claims) => claims.clone(),
             None => {
                 // The issuer may have rotated its keys.
-                let keys = self.keys(ISSUER_ASK_AGAIN).await?;
-                let proved = read.proved(&*keys).cloned();
+                let keys = self.keys(ISSUER_REFRESH_MIN).await?;
+                let proved = read.verify(&*keys).cloned();
                 proved.ok_or("oidc: verify token: failed to verify signature: failed to verify id token signature")?
             }
         };
@@ -112,11 +117,11 @@ impl Oidc {
 
 impl Authenticator for Oidc {
     fn authenticate<'a>(&'a self, token: &'a str, _audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
-        self.known(token).boxed()
+        self.check_token(token).boxed()
     }
 }
 
-impl Issuer {
+impl IssuerConfig {
     /// Maps verified claims to a user. `now` is in seconds since the epoch.
     ///
     /// # Errors

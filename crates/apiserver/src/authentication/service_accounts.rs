@@ -1,11 +1,11 @@
 //! The service account token authenticator. Signature checks are cached. The account and the bound object are looked up
 //! on every request, so a token becomes invalid as soon as its pod is deleted.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
-use super::claims::{Claims, LEGACY_ISSUER, Named};
+use super::claims::{Claims, LEGACY_ISSUER, NameAndUid};
 use super::jwt::Jwt;
 use super::signer::{ISSUER, Signer};
 use super::token_cache::TokenCache;
-use crate::limits::{TOKEN_LEEWAY, TOKEN_REMEMBERED};
+use crate::limits::{SIGNATURE_CACHE_TTL, TOKEN_LEEWAY};
 use api::object::Object;
 use api::revision::Millis;
 use api::user::UserInfo;
@@ -22,68 +22,68 @@ pub struct ServiceAccounts {
     member: Member,
     signer: Arc<Signer>,
     /// Claims whose signature was checked.
-    proved: TokenCache<Arc<Claims>>,
+    verified: TokenCache<Arc<Claims>>,
 }
 
 impl ServiceAccounts {
     #[must_use]
     pub fn new(member: Member, signer: Arc<Signer>) -> Self {
-        Self { member, signer, proved: TokenCache::default() }
+        Self { member, signer, verified: TokenCache::default() }
     }
 
     /// Returns `Ok(None)` for a token of another issuer.
-    fn prove(&self, token: &str) -> Result<Option<Arc<Claims>>, String> {
-        if let Some(known) = self.proved.get(token) {
+    fn verify_signature(&self, token: &str) -> Result<Option<Arc<Claims>>, String> {
+        if let Some(known) = self.verified.get(token) {
             return Ok(Some(known));
         }
         let Some(read) = Jwt::read(token).filter(|read| matches!(read.issuer(), ISSUER | LEGACY_ISSUER)) else {
             return Ok(None);
         };
-        let claims = read.proved([self.signer.key()]).and_then(Claims::read).map(Arc::new);
+        let claims = read.verify([self.signer.key()]).and_then(Claims::read).map(Arc::new);
         let claims = claims.ok_or("invalid bearer token")?;
-        self.proved.keep(token, claims.clone(), TOKEN_REMEMBERED);
+        self.verified.insert(token, claims.clone(), SIGNATURE_CACHE_TTL);
         Ok(Some(claims))
     }
 
-    async fn known(&self, token: &str, asked: &[String]) -> TokenResult {
-        let Some(claims) = self.prove(token)? else { return Ok(None) };
+    async fn check_token(&self, token: &str, requested: &[String]) -> TokenResult {
+        let Some(claims) = self.verify_signature(token)? else { return Ok(None) };
         let now = Millis(rt::wall());
-        claims.timely(now)?;
-        let good_for = good_for(&claims, asked)?;
-        let seen = match there(&self.member.view(), &claims, token, now) {
+        claims.check_validity_period(now)?;
+        let valid_audiences = valid_audiences(&claims, requested)?;
+        let seen = match check_objects_exist(&self.member.view(), &claims, token, now) {
             // This follower may lag behind the member that created the object.
             Err(_) if self.member.leading().is_none() => {
-                let newest = self.member.linearizable().await.map_err(|why| why.0)?;
-                there(&newest, &claims, token, now)
+                let newest = self.member.linearizable().await.map_err(|error| error.0)?;
+                check_objects_exist(&newest, &claims, token, now)
             }
             seen => seen,
         };
-        seen.map(|()| Some(TokenInfo { user: user(&claims), audiences: good_for }))
+        seen.map(|()| Some(TokenInfo { user: user(&claims), audiences: valid_audiences }))
     }
 }
 
 impl Authenticator for ServiceAccounts {
     fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
-        self.known(token, audiences).boxed()
+        self.check_token(token, audiences).boxed()
     }
 }
 
 /// The requested audiences for which the token is valid. Empty for a legacy token, which has no audience.
-fn good_for(claims: &Claims, asked: &[String]) -> Result<Vec<String>, String> {
+fn valid_audiences(claims: &Claims, requested: &[String]) -> Result<Vec<String>, String> {
     if claims.expires.is_none() {
         return Ok(Vec::new());
     }
-    let both: Vec<String> = asked.iter().filter(|one| claims.audiences.contains(one)).cloned().collect();
+    let both: Vec<String> = requested.iter().filter(|one| claims.audiences.contains(one)).cloned().collect();
     if both.is_empty() {
         let has = &claims.audiences;
-        return Err(format!("token audiences {has:?} is invalid for the target audiences {asked:?}"));
+        return Err(format!("token audiences {has:?} is invalid for the target audiences {requested:?}"));
     }
     Ok(both)
 }
 
 /// Checks that the account and the bound objects exist, have the claimed uids, and are not past their deletion time
 /// plus leeway.
-fn there(view: &View, claims: &Claims, token: &str, now: Millis) -> Result<(), String> {
+fn check_objects_exist(view: &View, claims: &Claims, token: &str, now: Millis) -> Result<(), String> {
     let Claims { namespace, account, .. } = claims;
     let live = |object: &&Arc<Object>| {
         let leeway = u64::try_from(TOKEN_LEEWAY.as_millis()).unwrap_or_default();
@@ -98,7 +98,7 @@ fn there(view: &View, claims: &Claims, token: &str, now: Millis) -> Result<(), S
     if uid != account.uid {
         return Err(format!("service account UID ({uid}) does not match claim ({})", account.uid));
     }
-    let bound = |resource: &str, what: &str, namespace: &str, named: &Named| {
+    let bound = |resource: &str, what: &str, namespace: &str, named: &NameAndUid| {
         let invalidated = || "service account token has been invalidated".to_owned();
         let found = view.get(resource, namespace, &named.name).filter(live).ok_or_else(invalidated)?;
         let uid = found.uid.to_string();
@@ -109,7 +109,7 @@ fn there(view: &View, claims: &Claims, token: &str, now: Millis) -> Result<(), S
     };
     if let Some(secret) = &claims.secret {
         let found = bound("secrets", "secret", namespace, secret)?;
-        if claims.expires.is_none() && kept(&found.value()).as_deref() != Some(token) {
+        if claims.expires.is_none() && stored_token(&found.value()).as_deref() != Some(token) {
             return Err("token does not match server's copy".into());
         }
     }
@@ -122,7 +122,7 @@ fn there(view: &View, claims: &Claims, token: &str, now: Millis) -> Result<(), S
 }
 
 /// The token that a Secret holds.
-fn kept(secret: &Value) -> Option<String> {
+fn stored_token(secret: &Value) -> Option<String> {
     String::from_utf8(STANDARD.decode(secret["data"]["token"].as_str()?).ok()?).ok()
 }
 
@@ -132,18 +132,18 @@ fn user(claims: &Claims) -> UserInfo {
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
     let mut user = UserInfo::new(&format!("system:serviceaccount:{namespace}:{}", account.name), &groups);
     user.uid = account.uid.as_str().into();
-    let mut tell = |name: &str, value: String| {
+    let mut add_extra = |name: &str, value: String| {
         if !value.is_empty() {
             user.extra.insert(format!("authentication.kubernetes.io/{name}").into(), vec![value.into()]);
         }
     };
     if !claims.id.is_empty() {
-        tell("credential-id", format!("JTI={}", claims.id));
+        add_extra("credential-id", format!("JTI={}", claims.id));
     }
     for (what, named) in [("pod", &claims.pod), ("node", &claims.node)] {
-        if let Some(Named { name, uid }) = named {
-            tell(&format!("{what}-name"), name.clone());
-            tell(&format!("{what}-uid"), uid.clone());
+        if let Some(NameAndUid { name, uid }) = named {
+            add_extra(&format!("{what}-name"), name.clone());
+            add_extra(&format!("{what}-uid"), uid.clone());
         }
     }
     user

@@ -1,5 +1,5 @@
 //! A bounded cache of authentication results. It stores digests, never tokens.
-use crate::limits::TOKENS_KEPT;
+use crate::limits::CACHED_TOKENS_MAX;
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -10,12 +10,12 @@ type Digest = [u8; 32];
 
 /// Results by token, each with an expiry time.
 pub struct TokenCache<T> {
-    kept: Mutex<BTreeMap<Digest, (rt::Instant, T)>>,
+    entries: Mutex<BTreeMap<Digest, (rt::Instant, T)>>,
 }
 
 impl<T> Default for TokenCache<T> {
     fn default() -> Self {
-        Self { kept: Mutex::default() }
+        Self { entries: Mutex::default() }
     }
 }
 
@@ -23,26 +23,26 @@ impl<T: Clone> TokenCache<T> {
     #[must_use]
     pub fn get(&self, token: &str) -> Option<T> {
         // Tokens can be long: hash before taking the lock.
-        let digest = of(token);
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.get(&digest).filter(|(until, _)| *until > rt::now()).map(|(_, known)| known.clone())
+        let digest = token_digest(token);
+        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.get(&digest).filter(|(until, _)| *until > rt::now()).map(|(_, value)| value.clone())
     }
 
     /// Stores a result. A full cache evicts expired entries, or else an arbitrary one.
-    pub fn keep(&self, token: &str, known: T, lasts: Duration) {
-        let (now, digest) = (rt::now(), of(token));
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if kept.len() >= TOKENS_KEPT {
-            kept.retain(|_, (until, _)| *until > now);
+    pub fn insert(&self, token: &str, value: T, lifetime: Duration) {
+        let (now, digest) = (rt::now(), token_digest(token));
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        if entries.len() >= CACHED_TOKENS_MAX {
+            entries.retain(|_, (until, _)| *until > now);
         }
-        if kept.len() >= TOKENS_KEPT {
-            kept.pop_first();
+        if entries.len() >= CACHED_TOKENS_MAX {
+            entries.pop_first();
         }
-        kept.insert(digest, (now.after(lasts), known));
+        entries.insert(digest, (now.after(lifetime), value));
     }
 }
 
-fn of(token: &str) -> Digest {
+fn token_digest(token: &str) -> Digest {
     let mut bytes = [0; 32];
     bytes.copy_from_slice(digest(&SHA256, token.as_bytes()).as_ref());
     bytes
@@ -54,13 +54,13 @@ mod tests {
 
     #[tokio::test]
     async fn it_is_bounded_and_forgets() {
-        let memory = TokenCache::default();
-        for number in 0..TOKENS_KEPT + 10 {
-            memory.keep(&number.to_string(), number, Duration::from_secs(60));
+        let cache = TokenCache::default();
+        for number in 0..CACHED_TOKENS_MAX + 10 {
+            cache.insert(&number.to_string(), number, Duration::from_secs(60));
         }
-        assert_eq!(memory.kept.lock().expect("unpoisoned").len(), TOKENS_KEPT);
-        assert_eq!(memory.get(&(TOKENS_KEPT + 9).to_string()), Some(TOKENS_KEPT + 9));
-        memory.keep("gone", 0, Duration::ZERO);
-        assert_eq!(memory.get("gone"), None);
+        assert_eq!(cache.entries.lock().expect("unpoisoned").len(), CACHED_TOKENS_MAX);
+        assert_eq!(cache.get(&(CACHED_TOKENS_MAX + 9).to_string()), Some(CACHED_TOKENS_MAX + 9));
+        cache.insert("gone", 0, Duration::ZERO);
+        assert_eq!(cache.get("gone"), None);
     }
 }

@@ -1,5 +1,5 @@
 //! Issues service account tokens, for `serviceaccounts/NAME/token` and for the pods of a node.
-use crate::authentication::claims::{Claims, Named};
+use crate::authentication::claims::{Claims, NameAndUid};
 use crate::authentication::signer::{ISSUER, Signer};
 use crate::write::metadata;
 use api::object::{Object, Uid};
@@ -20,12 +20,12 @@ pub struct TokenSpec {
     /// Empty: the API server's audience.
     pub audiences: Vec<String>,
     pub seconds: i64,
-    pub bound: Option<Reference>,
+    pub bound: Option<BoundObjectRef>,
 }
 
 /// The object whose deletion invalidates the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reference {
+pub struct BoundObjectRef {
     pub api_version: String,
     pub kind: String,
     pub name: String,
@@ -34,7 +34,7 @@ pub struct Reference {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Issued {
+pub struct IssuedToken {
     pub token: String,
     pub expires: Millis,
     pub audiences: Vec<String>,
@@ -44,11 +44,11 @@ pub struct Issued {
 ///
 /// # Errors
 /// 404, 400, 409 or 422 with Kubernetes' message.
-pub fn issue(view: &View, signer: &Signer, wanted: TokenSpec, now: Millis, id: u128) -> Result<Issued, Status> {
-    let TokenSpec { namespace, account: name, audiences, seconds, bound } = wanted;
+pub fn issue(view: &View, signer: &Signer, spec: TokenSpec, now: Millis, id: u128) -> Result<IssuedToken, Status> {
+    let TokenSpec { namespace, account: name, audiences, seconds, bound } = spec;
     let found = view.get("serviceaccounts", &namespace, &name);
     let account = found.ok_or_else(|| Status::not_found("", "serviceaccounts", &name))?;
-    let seconds = lasting(seconds)?;
+    let seconds = check_lifetime(seconds)?;
     let audiences = if audiences.is_empty() { vec![ISSUER.to_owned()] } else { audiences };
     let begins = now.0 / 1_000;
     let mut claims = Claims {
@@ -58,26 +58,26 @@ pub fn issue(view: &View, signer: &Signer, wanted: TokenSpec, now: Millis, id: u
         expires: Some(begins + seconds),
         id: Uid(id).to_string(),
         namespace,
-        account: of(account),
+        account: name_and_uid(account),
         ..Claims::default()
     };
     if let Some(reference) = &bound {
         bind(view, &mut claims, reference)?;
     }
-    Ok(Issued { token: signer.sign(&claims.to_value()), expires: Millis((begins + seconds) * 1_000), audiences })
+    Ok(IssuedToken { token: signer.sign(&claims.to_value()), expires: Millis((begins + seconds) * 1_000), audiences })
 }
 
-fn of(object: &Object) -> Named {
-    Named { name: object.key.name.to_string(), uid: object.uid.to_string() }
+fn name_and_uid(object: &Object) -> NameAndUid {
+    NameAndUid { name: object.key.name.to_string(), uid: object.uid.to_string() }
 }
 
-fn lasting(seconds: i64) -> Result<u64, Status> {
-    let why = match seconds {
+fn check_lifetime(seconds: i64) -> Result<u64, Status> {
+    let reason = match seconds {
         ..SECONDS_MIN => "may not specify a duration less than 10 minutes",
         SECONDS_MIN..=SECONDS_MAX => return Ok(seconds.unsigned_abs()),
         _ => "may not specify a duration larger than 2^32 seconds",
     };
-    let (message, field) = (format!("Invalid value: {seconds}: {why}"), "spec.expirationSeconds");
+    let (message, field) = (format!("Invalid value: {seconds}: {reason}"), "spec.expirationSeconds");
     let text = format!("TokenRequest.authentication.k8s.io \"\" is invalid: {field}: {message}");
     let mut status = Status::new(422, "Invalid", text);
     status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: field.into() }];
@@ -85,8 +85,8 @@ fn lasting(seconds: i64) -> Result<u64, Status> {
 }
 
 /// Adds the bound object to the claims.
-fn bind(view: &View, claims: &mut Claims, reference: &Reference) -> Result<(), Status> {
-    let Reference { api_version, kind, name, uid } = reference;
+fn bind(view: &View, claims: &mut Claims, reference: &BoundObjectRef) -> Result<(), Status> {
+    let BoundObjectRef { api_version, kind, name, uid } = reference;
     let find = |resource: &str, namespace: &str| -> Result<Arc<Object>, Status> {
         view.get(resource, namespace, name).cloned().ok_or_else(|| Status::not_found("", resource, name))
     };
@@ -100,22 +100,22 @@ fn bind(view: &View, claims: &mut Claims, reference: &Reference) -> Result<(), S
                     claims.account.name
                 )));
             }
-            claims.pod = Some(of(&pod));
+            claims.pod = Some(name_and_uid(&pod));
             let node = value["spec"]["nodeName"].as_str().filter(|node| !node.is_empty());
             claims.node = node.map(|node| {
                 let uid = view.get("nodes", "", node).map(|found| found.uid.to_string());
-                Named { name: node.to_owned(), uid: uid.unwrap_or_default() }
+                NameAndUid { name: node.to_owned(), uid: uid.unwrap_or_default() }
             });
             pod
         }
         (false, "Secret") => {
             let secret = find("secrets", &claims.namespace)?;
-            claims.secret = Some(of(&secret));
+            claims.secret = Some(name_and_uid(&secret));
             secret
         }
         (false, "Node") => {
             let node = find("nodes", "")?;
-            claims.node = Some(of(&node));
+            claims.node = Some(name_and_uid(&node));
             node
         }
         _ => {
@@ -125,18 +125,18 @@ fn bind(view: &View, claims: &mut Claims, reference: &Reference) -> Result<(), S
         }
     };
     if !uid.is_empty() && *uid != object.uid.to_string() {
-        let why = format!(
+        let reason = format!(
             "the UID in the bound object reference ({uid}) does not match the UID in record. \
              The object might have been deleted and then recreated"
         );
-        return Err(Status::conflict("", kind, name, &why));
+        return Err(Status::conflict("", kind, name, &reason));
     }
     Ok(())
 }
 
 /// 422 for a TokenRequest whose metadata does not match its path.
 #[must_use]
-pub fn elsewhere(account: &str, member: &str, given: &str, what: &str) -> Status {
+pub fn metadata_mismatch(account: &str, member: &str, given: &str, what: &str) -> Status {
     let field = format!("metadata.{member}");
     let message = format!("Invalid value: {given:?}: must match the service account {what} if specified");
     let text = format!("TokenRequest.authentication.k8s.io {account:?} is invalid: {field}: {message}");
@@ -149,17 +149,17 @@ pub fn elsewhere(account: &str, member: &str, given: &str, what: &str) -> Status
 ///
 /// # Errors
 /// 422 if its metadata names another account.
-pub fn wanted(request: &serde_json::Value, namespace: &str, account: &str) -> Result<TokenSpec, Status> {
+pub fn parse_spec(request: &serde_json::Value, namespace: &str, account: &str) -> Result<TokenSpec, Status> {
     for (member, own, what) in [("name", account, "name"), ("namespace", namespace, "namespace")] {
         let given = metadata::text(request, member);
         if !given.is_empty() && given != own {
-            return Err(elsewhere(account, member, given, what));
+            return Err(metadata_mismatch(account, member, given, what));
         }
     }
     let spec = &request["spec"];
     let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
     let reference = &spec["boundObjectRef"];
-    let bound = reference.is_object().then(|| Reference {
+    let bound = reference.is_object().then(|| BoundObjectRef {
         api_version: text(&reference["apiVersion"]),
         kind: text(&reference["kind"]),
         name: text(&reference["name"]),

@@ -1,6 +1,6 @@
 //! Secrets that hold a legacy service account token. Every member has the signing key, so the token is filled in when
 //! the Secret is written, and not later by a controller. It is valid as long as the Secret contains it.
-use crate::authentication::claims::{Claims, Named};
+use crate::authentication::claims::{Claims, NameAndUid};
 use crate::authentication::union::AuthenticationConfig;
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
@@ -14,12 +14,12 @@ use std::sync::Arc;
 use store::view::View;
 
 /// Completes `object` if it is a service account token Secret. Returns whether the client sent no token.
-pub fn prepare(call: &ResourceRequest, view: &View, object: &mut Value) -> bool {
-    if &*call.kind.resource != api::kinds::core::secret::STRATEGY.resource || object["type"] != TOKEN_SECRET {
+pub fn prepare(request: &ResourceRequest, view: &View, object: &mut Value) -> bool {
+    if &*request.kind.resource != api::kinds::core::secret::STRATEGY.resource || object["type"] != TOKEN_SECRET {
         return false;
     }
     let lacks_token = object["data"]["token"].as_str().unwrap_or_default().is_empty();
-    fill(view, &call.room.parts.trust, object);
+    fill(view, &request.state.config.authentication, object);
     lacks_token
 }
 
@@ -37,13 +37,13 @@ pub fn hide_token(secret: &mut Value) {
 pub fn without_token(secret: &Object) -> Result<Arc<Object>, Status> {
     let mut value = secret.value();
     hide_token(&mut value);
-    let body = api::kinds::body(&secret.key.resource, &value).map_err(|why| Status::internal(why.to_string()))?;
+    let body = api::kinds::body(&secret.key.resource, &value).map_err(|error| Status::internal(error.to_string()))?;
     Ok(Arc::new(body.join(secret.key.clone(), secret.uid, secret.created, secret.revision)))
 }
 
 /// Adds the missing token, namespace and CA certificate to a token Secret. Does nothing if the service account does not
 /// exist.
-fn fill(view: &View, trust: &AuthenticationConfig, secret: &mut Value) {
+fn fill(view: &View, authentication: &AuthenticationConfig, secret: &mut Value) {
     let (namespace, name) = (metadata::text(secret, "namespace").to_owned(), metadata::text(secret, "name").to_owned());
     let account = secret["metadata"]["annotations"][ACCOUNT_NAME].as_str().unwrap_or_default().to_owned();
     let Some(found) = view.get("serviceaccounts", &namespace, &account) else { return };
@@ -63,12 +63,14 @@ fn fill(view: &View, trust: &AuthenticationConfig, secret: &mut Value) {
         }
     };
     put("namespace", &|| namespace.clone());
-    if !trust.authority_pem.is_empty() {
-        put("ca.crt", &|| trust.authority_pem.to_string());
+    if !authentication.authority_pem.is_empty() {
+        put("ca.crt", &|| authentication.authority_pem.to_string());
     }
     put("token", &|| {
-        let account = Named { name: account.clone(), uid: uid.clone() };
-        let secret = Some(Named { name: name.clone(), uid: String::new() });
-        trust.signer.sign(&Claims { namespace: namespace.clone(), account, secret, ..Claims::default() }.to_value())
+        let account = NameAndUid { name: account.clone(), uid: uid.clone() };
+        let secret = Some(NameAndUid { name: name.clone(), uid: String::new() });
+        authentication
+            .signer
+            .sign(&Claims { namespace: namespace.clone(), account, secret, ..Claims::default() }.to_value())
     });
 }

@@ -32,11 +32,12 @@ pub struct TokenAuthenticators {
 
 impl TokenAuthenticators {
     #[must_use]
-    pub fn new(member: &Member, trust: &AuthenticationConfig) -> Self {
-        let accounts: Arc<dyn Authenticator> = Arc::new(ServiceAccounts::new(member.clone(), trust.signer.clone()));
+    pub fn new(member: &Member, authentication: &AuthenticationConfig) -> Self {
+        let accounts: Arc<dyn Authenticator> =
+            Arc::new(ServiceAccounts::new(member.clone(), authentication.signer.clone()));
         let bootstrap: Arc<dyn Authenticator> = Arc::new(BootstrapTokens::new(member.clone()));
         Self {
-            all: [accounts, bootstrap].into_iter().chain(trust.others.iter().cloned()).collect(),
+            all: [accounts, bootstrap].into_iter().chain(authentication.others.iter().cloned()).collect(),
             own: vec![ISSUER.to_owned()],
         }
     }
@@ -45,26 +46,26 @@ impl TokenAuthenticators {
     ///
     /// # Errors
     /// The reasons of all authenticators that rejected the token.
-    pub async fn known(&self, token: &str, audiences: &[String]) -> TokenResult {
-        let asked = if audiences.is_empty() { &self.own } else { audiences };
-        let mut refused = Vec::new();
-        for one in &self.all {
-            match one.authenticate(token, asked).await {
-                Ok(Some(known)) if !known.audiences.is_empty() => return Ok(Some(known)),
+    pub async fn authenticate(&self, token: &str, audiences: &[String]) -> TokenResult {
+        let requested = if audiences.is_empty() { &self.own } else { audiences };
+        let mut errors = Vec::new();
+        for each in &self.all {
+            match each.authenticate(token, requested).await {
+                Ok(Some(info)) if !info.audiences.is_empty() => return Ok(Some(info)),
                 Ok(Some(TokenInfo { user, .. })) => {
-                    let both: Vec<String> = asked.iter().filter(|one| self.own.contains(one)).cloned().collect();
+                    let both: Vec<String> = requested.iter().filter(|each| self.own.contains(each)).cloned().collect();
                     if !both.is_empty() {
                         return Ok(Some(TokenInfo { user, audiences: both }));
                     }
                 }
                 Ok(None) => {}
-                Err(why) => refused.push(why),
+                Err(error) => errors.push(error),
             }
         }
-        match refused.len() {
+        match errors.len() {
             0 => Ok(None),
-            1 => Err(refused.swap_remove(0)),
-            _ => Err(format!("[{}]", refused.join(", "))),
+            1 => Err(errors.swap_remove(0)),
+            _ => Err(format!("[{}]", errors.join(", "))),
         }
     }
 }

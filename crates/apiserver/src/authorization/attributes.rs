@@ -6,7 +6,7 @@ use api::authorization::AuthorizationAttributes;
 /// name.
 #[must_use]
 pub fn of<'a>(target: &'a RequestInfo, verb: &'a str, fields: &'a [(String, String)]) -> AuthorizationAttributes<'a> {
-    let named = fields.iter().find(|(path, value)| path == "metadata.name" && valid(value));
+    let named = fields.iter().find(|(path, value)| path == "metadata.name" && is_valid_name(value));
     let name = match target.name.as_str() {
         "" if matches!(verb, "list" | "watch") => named.map_or("", |(_, name)| name),
         name => name,
@@ -25,13 +25,13 @@ pub fn of<'a>(target: &'a RequestInfo, verb: &'a str, fields: &'a [(String, Stri
     }
 }
 
-fn valid(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && !name.contains(['/', '%'])
 }
 
 /// The equality terms of a field selector. Terms with escapes are ignored, which can only make authorization stricter.
 #[must_use]
-pub fn demanded(selector: Option<&str>) -> Vec<(String, String)> {
+pub fn required_fields(selector: Option<&str>) -> Vec<(String, String)> {
     let terms = selector.unwrap_or_default().split(',').filter(|term| !term.contains(['\\', '!']));
     let terms = terms.filter_map(|term| term.split_once("==").or_else(|| term.split_once('=')));
     terms.map(|(path, value)| (path.trim().to_owned(), value.trim().to_owned())).collect()
@@ -43,12 +43,12 @@ mod tests {
 
     #[test]
     fn a_selected_name_is_a_name_where_one_reads_many() {
-        let fields = demanded(Some("metadata.name=x,spec.nodeName==n1,status.phase!=Failed"));
+        let fields = required_fields(Some("metadata.name=x,spec.nodeName==n1,status.phase!=Failed"));
         let target = RequestInfo { resource: "pods".into(), namespace: "a".into(), ..RequestInfo::default() };
         let list = of(&target, "list", &fields);
         assert_eq!((list.name, list.demands("spec.nodeName"), list.demands("status.phase")), ("x", Some("n1"), None));
         assert_eq!(of(&target, "deletecollection", &fields).name, "");
-        let odd = demanded(Some(r"metadata.name=a\,b,metadata.name=../x"));
+        let odd = required_fields(Some(r"metadata.name=a\,b,metadata.name=../x"));
         assert_eq!(of(&target, "list", &odd).name, "");
         let itself = RequestInfo { resource: "namespaces".into(), name: "a".into(), ..RequestInfo::default() };
         assert_eq!(of(&itself, "get", &[]).namespace, "a");

@@ -4,10 +4,10 @@
 //! older than an hour. The values of old Secrets are hidden, and so are objects of an earlier namespace of the same
 //! name.
 use crate::authorization;
-use crate::http::request::{Request, Response};
-use crate::limits::{OPEN_PAST, SECRET_PAST};
+use crate::http::request::Response;
+use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
 use crate::read::consistency;
-use crate::request::info::{self, RequestInfo};
+use crate::request::info::{self, RequestInfo, Route};
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::as_of::Moment;
@@ -28,11 +28,11 @@ const GROUP: &str = "history.rutter.dev";
 const MOMENTS: &str = "moments";
 const SECRETS: &str = "secrets";
 /// The API groups of access, token and user reviews.
-const QUESTIONS: [&str; 2] = ["authorization.k8s.io", "authentication.k8s.io"];
+const REVIEW_GROUPS: [&str; 2] = ["authorization.k8s.io", "authentication.k8s.io"];
 const READ: [&str; 3] = ["get", "list", "watch"];
 /// `kubectl apply` keeps the whole object there, values included.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-const ROLES: &str = "reading the past needs this permission, which the roles admin and edit have";
+const PERMISSION_HINT: &str = "reading the past needs this permission, which the roles admin and edit have";
 
 /// The permission to read the history of `namespace`, or of the whole cluster if it is empty.
 fn moments(namespace: &str) -> AuthorizationAttributes<'_> {
@@ -47,15 +47,15 @@ fn moments(namespace: &str) -> AuthorizationAttributes<'_> {
 
 /// Whether the request is a review of permissions or identity. These POSTs are allowed under `/asof/`.
 #[must_use]
-pub fn review(method: &Method, target: &RequestInfo) -> bool {
-    *method == Method::POST && QUESTIONS.contains(&&*target.group)
+pub fn is_review(method: &Method, target: &RequestInfo) -> bool {
+    *method == Method::POST && REVIEW_GROUPS.contains(&&*target.group)
 }
 
 /// # Errors
 /// 405 for a request that would change the past.
-pub fn reads(request: &Request, target: Option<&RequestInfo>) -> Result<(), Status> {
-    let reads = matches!(request.method, Method::GET | Method::HEAD);
-    if reads || target.is_some_and(|target| review(&request.method, target)) {
+pub fn check_read_only(method: &Method, route: &Route) -> Result<(), Status> {
+    let review = matches!(route, Route::Resource(target) if is_review(method, target));
+    if review || matches!(*method, Method::GET | Method::HEAD) {
         return Ok(());
     }
     Err(Status::new(405, "MethodNotAllowed", "the past cannot be changed: /asof/ is read-only"))
@@ -63,50 +63,60 @@ pub fn reads(request: &Request, target: Option<&RequestInfo>) -> Result<(), Stat
 
 /// # Errors
 /// 403 if `user` may not read the history of the requested namespace. The message names the missing permission.
-pub async fn may(room: &ServerState, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> Result<(), Status> {
-    let moments = moments(attempt.namespace);
-    let answer = authorization::answer(room, user, &moments).await?;
-    answer.map(|_| ()).map_err(|_| authorization::refusal(user, &moments, ROLES))
+pub async fn authorize(
+    state: &ServerState,
+    user: &UserInfo,
+    attributes: &AuthorizationAttributes<'_>,
+) -> Result<(), Status> {
+    let moments = moments(attributes.namespace);
+    let answer = authorization::evaluate(state, user, &moments).await?;
+    answer.map(|_| ()).map_err(|_| authorization::forbidden(user, &moments, PERMISSION_HINT))
 }
 
 /// Whether `user` may read the history of at least one namespace. This also allows past discovery documents.
 #[must_use]
-pub fn anywhere(room: &ServerState, user: &UserInfo) -> bool {
-    let view = room.member().view();
-    authorization::authorize_at(room, &view, user, &moments("")).is_ok()
-        || room.policies.anywhere(&view, user, &moments(""))
+pub fn allowed_in_any_namespace(state: &ServerState, user: &UserInfo) -> bool {
+    let view = state.member().view();
+    authorization::authorize_at(state, &view, user, &moments("")).is_ok()
+        || state.rbac.allows_in_any_namespace(&view, user, &moments(""))
 }
 
 /// Evaluates an access review under `/asof/`, and returns the reason for allowing or denying.
 ///
 /// # Errors
 /// 503 if a denial cannot be confirmed.
-pub async fn answer(
-    room: &ServerState,
+pub async fn evaluate(
+    state: &ServerState,
     user: &UserInfo,
-    attempt: &AuthorizationAttributes<'_>,
+    attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Result<Arc<str>, String>, Status> {
-    let today = authorization::answer(room, user, attempt).await?;
-    if today.is_err() || QUESTIONS.contains(&attempt.group) || !attempt.path.is_empty() {
-        return Ok(today);
+    let present = authorization::evaluate(state, user, attributes).await?;
+    if present.is_err() || REVIEW_GROUPS.contains(&attributes.group) || !attributes.path.is_empty() {
+        return Ok(present);
     }
-    if !READ.contains(&attempt.verb) {
+    if !READ.contains(&attributes.verb) {
         return Ok(Err("the past cannot be changed".into()));
     }
-    if matches!(attempt.subresource, "log" | "exec" | "attach" | "portforward" | "proxy") {
+    if matches!(attributes.subresource, "log" | "exec" | "attach" | "portforward" | "proxy") {
         return Ok(Err("logs, exec, attach, port-forward and proxy are not available under /asof/".into()));
     }
-    Ok(authorization::answer(room, user, &moments(attempt.namespace)).await?.map_err(|_| ROLES.into()))
+    Ok(authorization::evaluate(state, user, &moments(attributes.namespace)).await?.map_err(|_| PERMISSION_HINT.into()))
 }
 
 /// Reduces the user's `rules` in `namespace` to those that also apply under `/asof/`.
 #[must_use]
-pub fn rules(room: &ServerState, view: &View, user: &UserInfo, namespace: &str, rules: Vec<Rule>) -> Vec<Rule> {
-    let may = authorization::authorize_at(room, view, user, &moments(namespace)).is_ok();
-    let question =
-        |rule: &Rule| !rule.groups.is_empty() && rule.groups.iter().all(|group| QUESTIONS.contains(&&**group));
+pub fn restrict_rules(
+    state: &ServerState,
+    view: &View,
+    user: &UserInfo,
+    namespace: &str,
+    rules: Vec<Rule>,
+) -> Vec<Rule> {
+    let may = authorization::authorize_at(state, view, user, &moments(namespace)).is_ok();
+    let allows_reviews =
+        |rule: &Rule| !rule.groups.is_empty() && rule.groups.iter().all(|group| REVIEW_GROUPS.contains(&&**group));
     let left = rules.into_iter().filter_map(|mut rule| {
-        if question(&rule) {
+        if allows_reviews(&rule) {
             return Some(rule);
         }
         let all = rule.verbs.iter().any(|verb| &**verb == "*");
@@ -122,57 +132,59 @@ pub fn rules(room: &ServerState, view: &View, user: &UserInfo, namespace: &str, 
 
 /// Whether the requested namespace has the same uid as in `past`, or `user` may read the history of all namespaces.
 async fn same_namespace(
-    room: &ServerState,
+    state: &ServerState,
     user: &UserInfo,
-    attempt: &AuthorizationAttributes<'_>,
+    attributes: &AuthorizationAttributes<'_>,
     past: &View,
 ) -> Result<bool, Status> {
-    let uid = |view: &View| -> Option<Uid> { view.get("namespaces", "", attempt.namespace).map(|found| found.uid) };
-    let Some(then) = uid(past).filter(|_| !attempt.namespace.is_empty()) else { return Ok(true) };
-    if uid(&room.member().view()) == Some(then) {
+    let uid = |view: &View| -> Option<Uid> { view.get("namespaces", "", attributes.namespace).map(|found| found.uid) };
+    let Some(then) = uid(past).filter(|_| !attributes.namespace.is_empty()) else { return Ok(true) };
+    if uid(&state.member().view()) == Some(then) {
         return Ok(true);
     }
-    let everywhere = AuthorizationAttributes { namespace: "", ..*attempt };
-    Ok(authorization::answer(room, user, &everywhere).await?.is_ok()
-        && authorization::answer(room, user, &moments("")).await?.is_ok())
+    let everywhere = AuthorizationAttributes { namespace: "", ..*attributes };
+    Ok(authorization::evaluate(state, user, &everywhere).await?.is_ok()
+        && authorization::evaluate(state, user, &moments("")).await?.is_ok())
 }
 
 /// The view for a request under `/asof/`.
 ///
 /// # Errors
 /// As `consistency::past`; 403 if the namespace has since been deleted and `user` lacks cluster-wide access.
-pub async fn at(
-    room: &ServerState,
+pub async fn view_at(
+    state: &ServerState,
     moment: &Moment,
     user: &UserInfo,
-    attempt: &AuthorizationAttributes<'_>,
+    attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<View>, Status> {
-    let past = consistency::past(room, moment).await?;
-    if same_namespace(room, user, attempt, &past).await? {
+    let past = consistency::past(state, moment).await?;
+    if same_namespace(state, user, attributes, &past).await? {
         return Ok(past);
     }
-    let why = format!(
+    let reason = format!(
         "the namespace {:?} of that time was deleted; reading it requires cluster-wide permission",
-        attempt.namespace
+        attributes.namespace
     );
-    Err(authorization::refusal(user, &AuthorizationAttributes { namespace: "", ..*attempt }, &why))
+    Err(authorization::forbidden(user, &AuthorizationAttributes { namespace: "", ..*attributes }, &reason))
 }
 
 /// The revision that was current `ago` before now.
-fn revision_before(room: &ServerState, ago: Duration) -> Revision {
+fn revision_before(state: &ServerState, ago: Duration) -> Revision {
     let ago = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
-    room.member().revision_at(Millis(rt::wall().saturating_sub(ago)))
+    state.member().revision_at(Millis(rt::wall().saturating_sub(ago)))
 }
 
 /// The oldest revision from which the user may list and watch; 0 if there is no restriction. The last hour needs no
 /// extra permission.
 async fn oldest(
-    call: &ResourceRequest,
-    attempt: &AuthorizationAttributes<'_>,
+    request: &ResourceRequest,
+    attributes: &AuthorizationAttributes<'_>,
     revision: Revision,
 ) -> Result<Revision, Status> {
-    let open = revision_before(&call.room, OPEN_PAST);
-    if revision >= open || authorization::answer(&call.room, &call.user, &moments(attempt.namespace)).await?.is_ok() {
+    let open = revision_before(&request.state, UNRESTRICTED_HISTORY);
+    if revision >= open
+        || authorization::evaluate(&request.state, &request.user, &moments(attributes.namespace)).await?.is_ok()
+    {
         return Ok(Revision(0));
     }
     Ok(open)
@@ -183,21 +195,21 @@ async fn oldest(
 ///
 /// # Errors
 /// 503 if the log cannot be read.
-pub async fn exact(call: &ResourceRequest, revision: Revision) -> Result<Option<Arc<View>>, Status> {
-    let attempt = crate::authorization::attributes::of(&call.target, "list", &[]);
-    if revision >= call.room.member().view().revision() {
-        return consistency::at(&call.room, revision).await;
+pub async fn exact_view(request: &ResourceRequest, revision: Revision) -> Result<Option<Arc<View>>, Status> {
+    let attributes = crate::authorization::attributes::of(&request.target, "list", &[]);
+    if revision >= request.state.member().view().revision() {
+        return consistency::at(&request.state, revision).await;
     }
-    if revision < oldest(call, &attempt, revision).await? {
+    if revision < oldest(request, &attributes, revision).await? {
         return Ok(None);
     }
-    let Some(view) = consistency::at(&call.room, revision).await? else { return Ok(None) };
-    let same = same_namespace(&call.room, &call.user, &attempt, &view).await?;
+    let Some(view) = consistency::at(&request.state, revision).await? else { return Ok(None) };
+    let same = same_namespace(&request.state, &request.user, &attributes, &view).await?;
     Ok(Some(view).filter(|_| same))
 }
 
 /// Restrictions on a watch that starts at a past revision.
-pub struct Reach {
+pub struct WatchBounds {
     /// The oldest allowed start revision.
     pub oldest: Revision,
     /// Creation time of the watched namespace. Older objects belong to an earlier namespace of the same name.
@@ -206,39 +218,39 @@ pub struct Reach {
 
 /// # Errors
 /// 503 if a denial cannot be confirmed.
-pub async fn reach(call: &ResourceRequest, revision: Revision) -> Result<Reach, Status> {
-    let attempt = crate::authorization::attributes::of(&call.target, "watch", &[]);
-    let view = call.room.member().view();
+pub async fn watch_bounds(request: &ResourceRequest, revision: Revision) -> Result<WatchBounds, Status> {
+    let attributes = crate::authorization::attributes::of(&request.target, "watch", &[]);
+    let view = request.state.member().view();
     if revision >= view.revision() {
-        return Ok(Reach { oldest: Revision(0), namespace: None });
+        return Ok(WatchBounds { oldest: Revision(0), namespace: None });
     }
-    let mut oldest = oldest(call, &attempt, revision).await?;
-    if &*call.kind.resource == SECRETS {
-        oldest = oldest.max(revision_before(&call.room, SECRET_PAST));
+    let mut oldest = oldest(request, &attributes, revision).await?;
+    if &*request.kind.resource == SECRETS {
+        oldest = oldest.max(revision_before(&request.state, SECRET_HISTORY));
     }
     let everywhere = authorization::authorize_at(
-        &call.room,
+        &request.state,
         &view,
-        &call.user,
-        &AuthorizationAttributes { namespace: "", ..attempt },
+        &request.user,
+        &AuthorizationAttributes { namespace: "", ..attributes },
     );
-    let namespace = view.get("namespaces", "", attempt.namespace).filter(|_| everywhere.is_err());
-    Ok(Reach { oldest, namespace: namespace.map(|found| found.created) })
+    let namespace = view.get("namespaces", "", attributes.namespace).filter(|_| everywhere.is_err());
+    Ok(WatchBounds { oldest, namespace: namespace.map(|found| found.created) })
 }
 
 /// Removes the values of old Secrets from responses.
-pub struct Showing {
+pub struct SecretRedactor {
     /// The current view, if redaction applies. Secrets that are unchanged in it keep their values.
     present: Option<Arc<View>>,
 }
 
-impl Showing {
+impl SecretRedactor {
     #[must_use]
-    pub fn of(call: &ResourceRequest, view: &View) -> Self {
-        let present = call.room.member().view();
-        let old = &*call.kind.resource == SECRETS
+    pub fn of(request: &ResourceRequest, view: &View) -> Self {
+        let present = request.state.member().view();
+        let old = &*request.kind.resource == SECRETS
             && view.revision() < present.revision()
-            && view.revision() < revision_before(&call.room, SECRET_PAST);
+            && view.revision() < revision_before(&request.state, SECRET_HISTORY);
         Self { present: old.then_some(present) }
     }
 
@@ -249,14 +261,14 @@ impl Showing {
         if present.get_key(&object.key).is_some_and(|now| now.revision == object.revision) {
             return Ok(object.clone());
         }
-        let body = api::kinds::body(&object.key.resource, &withheld(object.value()));
-        let body = body.map_err(|why| Status::internal(why.to_string()))?;
+        let body = api::kinds::body(&object.key.resource, &redact(object.value()));
+        let body = body.map_err(|reason| Status::internal(reason.to_string()))?;
         Ok(Arc::new(body.join(object.key.clone(), object.uid, object.created, object.revision)))
     }
 }
 
 /// A Secret with its keys and without its values.
-fn withheld(mut secret: Value) -> Value {
+fn redact(mut secret: Value) -> Value {
     for value in secret["data"].as_object_mut().into_iter().flat_map(|data| data.values_mut()) {
         *value = "".into();
     }
@@ -282,9 +294,10 @@ pub fn is_moment(target: &RequestInfo) -> bool {
 ///
 /// # Errors
 /// 400 if the moment is invalid or in the future, 410 if it is no longer retained.
-pub async fn moment(room: &ServerState, target: &RequestInfo) -> Result<Response, Status> {
+pub async fn resolve_moment(state: &ServerState, target: &RequestInfo) -> Result<Response, Status> {
     let past =
-        consistency::past(room, &Moment::parse(&target.name).ok_or_else(|| info::no_moment(&target.name))?).await?;
+        consistency::past(state, &Moment::parse(&target.name).ok_or_else(|| info::invalid_moment(&target.name))?)
+            .await?;
     let revision = past.revision().to_string();
     let meta = json!({"name": target.name, "resourceVersion": revision});
     let moment =
@@ -303,7 +316,7 @@ mod tests {
             "data": {"password": "c2VjcmV0"}, "type": "Opaque"});
         let want = json!({"metadata": {"name": "s", "annotations": {WITHHELD: "true", "mine": "x"}},
             "data": {"password": ""}, "type": "Opaque"});
-        assert_eq!(withheld(secret), want);
-        assert_eq!(withheld(json!({"metadata": {"name": "s"}}))["metadata"]["annotations"][WITHHELD], "true");
+        assert_eq!(redact(secret), want);
+        assert_eq!(redact(json!({"metadata": {"name": "s"}}))["metadata"]["annotations"][WITHHELD], "true");
     }
 }

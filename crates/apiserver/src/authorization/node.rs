@@ -27,56 +27,56 @@ const LEASES: &str = "kube-node-lease";
 ///
 /// # Errors
 /// The reason for not allowing it.
-pub fn decide(view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> Result<bool, String> {
+pub fn authorize(view: &View, user: &UserInfo, attributes: &AuthorizationAttributes<'_>) -> Result<bool, String> {
     let Some(node) = user.node() else { return Ok(false) };
     if node.is_empty() {
         return Err(format!("unknown node for user {:?}", user.name));
     }
-    if !attempt.path.is_empty() {
-        return Ok(any_allows(&RULES, attempt));
+    if !attributes.path.is_empty() {
+        return Ok(any_allows(&RULES, attributes));
     }
-    let asked = Asked { view, node, attempt };
-    match (attempt.group, attempt.resource) {
-        ("", "secrets") => asked.read_one(ReferencedResource::Secret),
-        ("", "configmaps") => asked.read_one(ReferencedResource::ConfigMap),
-        ("", "persistentvolumeclaims") if attempt.subresource == "status" => match attempt.verb {
-            "update" | "patch" => asked.of_its_pods(ReferencedResource::Claim),
+    let request = NodeRequest { view, node, attributes };
+    match (attributes.group, attributes.resource) {
+        ("", "secrets") => request.read_one(ReferencedResource::Secret),
+        ("", "configmaps") => request.read_one(ReferencedResource::ConfigMap),
+        ("", "persistentvolumeclaims") if attributes.subresource == "status" => match attributes.verb {
+            "update" | "patch" => request.check_related(ReferencedResource::Claim),
             _ => Err("can only get/update/patch this type".into()),
         },
-        ("", "persistentvolumeclaims") => asked.get(ReferencedResource::Claim),
-        ("", "persistentvolumes") => asked.get(ReferencedResource::Volume),
-        ("resource.k8s.io", "resourceclaims") => asked.get(ReferencedResource::ResourceClaim),
-        ("storage.k8s.io", "volumeattachments") => asked.get(ReferencedResource::Attachment),
-        ("", "serviceaccounts") => asked.service_account(),
-        ("coordination.k8s.io", "leases") => asked.lease(),
-        ("storage.k8s.io", "csinodes") => asked.csi_node(),
-        ("resource.k8s.io", "resourceslices") => asked.resource_slice(),
-        ("", "nodes") => asked.nodes(),
-        ("", "pods") => asked.pods(),
-        _ => Ok(any_allows(&RULES, attempt)),
+        ("", "persistentvolumeclaims") => request.get(ReferencedResource::Claim),
+        ("", "persistentvolumes") => request.get(ReferencedResource::Volume),
+        ("resource.k8s.io", "resourceclaims") => request.get(ReferencedResource::ResourceClaim),
+        ("storage.k8s.io", "volumeattachments") => request.get(ReferencedResource::Attachment),
+        ("", "serviceaccounts") => request.service_account(),
+        ("coordination.k8s.io", "leases") => request.lease(),
+        ("storage.k8s.io", "csinodes") => request.csi_node(),
+        ("resource.k8s.io", "resourceslices") => request.resource_slice(),
+        ("", "nodes") => request.nodes(),
+        ("", "pods") => request.pods(),
+        _ => Ok(any_allows(&RULES, attributes)),
     }
 }
 
-struct Asked<'a> {
+struct NodeRequest<'a> {
     view: &'a View,
     node: &'a str,
-    attempt: &'a AuthorizationAttributes<'a>,
+    attributes: &'a AuthorizationAttributes<'a>,
 }
 
-impl Asked<'_> {
-    fn of_its_pods(&self, of: ReferencedResource) -> Result<bool, String> {
-        if self.attempt.name.is_empty() {
+impl NodeRequest<'_> {
+    fn check_related(&self, of: ReferencedResource) -> Result<bool, String> {
+        if self.attributes.name.is_empty() {
             return Err("No Object name found".into());
         }
-        if node_may_access(self.view, self.node, of, self.attempt.namespace, self.attempt.name) {
+        if node_may_access(self.view, self.node, of, self.attributes.namespace, self.attributes.name) {
             return Ok(true);
         }
         Err(format!("no relationship found between node '{}' and this object", self.node))
     }
 
     fn get(&self, of: ReferencedResource) -> Result<bool, String> {
-        match (self.attempt.verb, self.attempt.subresource) {
-            ("get", "") => self.of_its_pods(of),
+        match (self.attributes.verb, self.attributes.subresource) {
+            ("get", "") => self.check_related(of),
             ("get", _) => Err("cannot get subresource".into()),
             _ => Err("can only get individual resources of this type".into()),
         }
@@ -84,60 +84,64 @@ impl Asked<'_> {
 
     /// Allows get, and also list and watch of a single name.
     fn read_one(&self, of: ReferencedResource) -> Result<bool, String> {
-        if !matches!(self.attempt.verb, "get" | "list" | "watch") {
+        if !matches!(self.attributes.verb, "get" | "list" | "watch") {
             return Err("can only read resources of this type".into());
         }
-        match (self.attempt.subresource, self.attempt.namespace) {
+        match (self.attributes.subresource, self.attributes.namespace) {
             ("", "") => Err("can only read namespaced object of this type".into()),
-            ("", _) => self.of_its_pods(of),
+            ("", _) => self.check_related(of),
             _ => Err("cannot read subresource".into()),
         }
     }
 
     fn service_account(&self) -> Result<bool, String> {
-        match (self.attempt.verb, self.attempt.subresource) {
-            ("get", "") => self.of_its_pods(ReferencedResource::ServiceAccount),
-            ("create", "token") if !self.attempt.name.is_empty() => {
-                self.of_its_pods(ReferencedResource::ServiceAccount)
+        match (self.attributes.verb, self.attributes.subresource) {
+            ("get", "") => self.check_related(ReferencedResource::ServiceAccount),
+            ("create", "token") if !self.attributes.name.is_empty() => {
+                self.check_related(ReferencedResource::ServiceAccount)
             }
-            ("create", sub) if sub != "token" && !self.attempt.name.is_empty() => {
+            ("create", sub) if sub != "token" && !self.attributes.name.is_empty() => {
                 Err("can only create token subresource of serviceaccount".into())
             }
             _ => Err("can only create tokens for individual service accounts".into()),
         }
     }
 
-    fn own(&self, what: &str, why: &str) -> Result<bool, String> {
-        if !matches!(self.attempt.verb, "get" | "create" | "update" | "patch" | "delete") {
+    fn own(&self, what: &str, reason: &str) -> Result<bool, String> {
+        if !matches!(self.attributes.verb, "get" | "create" | "update" | "patch" | "delete") {
             return Err(format!("can only get, create, update, patch, or delete a {what}"));
         }
         // The name of a new object is in the body; admission checks it.
-        if self.attempt.verb == "create" || self.attempt.name == self.node { Ok(true) } else { Err(why.into()) }
+        if self.attributes.verb == "create" || self.attributes.name == self.node {
+            Ok(true)
+        } else {
+            Err(reason.into())
+        }
     }
 
     fn lease(&self) -> Result<bool, String> {
-        let may = self.own("node lease", "can only access node lease with the same name as the requesting node");
-        match (&may, self.attempt.namespace) {
-            (Err(why), _) if why.starts_with("can only get") => may,
-            (_, LEASES) => may,
+        let result = self.own("node lease", "can only access node lease with the same name as the requesting node");
+        match (&result, self.attributes.namespace) {
+            (Err(reason), _) if reason.starts_with("can only get") => result,
+            (_, LEASES) => result,
             _ => Err(format!("can only access leases in the {LEASES:?} system namespace")),
         }
     }
 
     fn csi_node(&self) -> Result<bool, String> {
-        if !self.attempt.subresource.is_empty() {
+        if !self.attributes.subresource.is_empty() {
             return Err("cannot authorize CSINode subresources".into());
         }
         self.own("CSINode", "can only access CSINode with the same name as the requesting node")
     }
 
     fn resource_slice(&self) -> Result<bool, String> {
-        if !self.attempt.subresource.is_empty() {
+        if !self.attributes.subresource.is_empty() {
             return Err("cannot authorize ResourceSlice subresources".into());
         }
-        match self.attempt.verb {
+        match self.attributes.verb {
             "create" => Ok(true),
-            "get" | "update" | "patch" | "delete" => self.of_its_pods(ReferencedResource::ResourceSlice),
+            "get" | "update" | "patch" | "delete" => self.check_related(ReferencedResource::ResourceSlice),
             "list" | "watch" | "deletecollection" if self.selects("spec.nodeName") || self.selects("nodeName") => Ok(true),
             "list" | "watch" | "deletecollection" => {
                 Err("can only list/watch/deletecollection resourceslices with nodeName field selector".into())
@@ -147,12 +151,12 @@ impl Asked<'_> {
     }
 
     fn selects(&self, path: &str) -> bool {
-        self.attempt.demands(path) == Some(self.node)
+        self.attributes.demands(path) == Some(self.node)
     }
 
     fn nodes(&self) -> Result<bool, String> {
         let node = self.node;
-        match (self.attempt.subresource, self.attempt.verb, self.attempt.name) {
+        match (self.attributes.subresource, self.attributes.verb, self.attributes.name) {
             ("", "create" | "update" | "patch", _) | ("status", "update" | "patch", _) => Ok(true),
             ("", "get" | "list" | "watch", name) if name == node => Ok(true),
             ("", "get" | "list" | "watch", "") => {
@@ -166,10 +170,10 @@ impl Asked<'_> {
     }
 
     fn pods(&self) -> Result<bool, String> {
-        match (self.attempt.subresource, self.attempt.verb) {
-            ("", "get") => self.of_its_pods(ReferencedResource::Pod),
+        match (self.attributes.subresource, self.attributes.verb) {
+            ("", "get") => self.check_related(ReferencedResource::Pod),
             ("", "list" | "watch") if self.selects("spec.nodeName") => Ok(true),
-            ("", "list" | "watch") if !self.attempt.name.is_empty() => self.of_its_pods(ReferencedResource::Pod),
+            ("", "list" | "watch") if !self.attributes.name.is_empty() => self.check_related(ReferencedResource::Pod),
             ("", "list" | "watch") => Err("can only list/watch pods with spec.nodeName field selector".into()),
             ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Ok(true),
             _ => Ok(false),

@@ -1,6 +1,6 @@
 //! Serves the documents of `api::openapi`: v2 as JSON or protobuf, and v3 per group version, with ETags and hashes for
 //! caching.
-use crate::encoding::negotiation::first_of;
+use crate::encoding::negotiation::preferred_of;
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use crate::state::ServedKinds;
 use api::openapi;
@@ -11,19 +11,19 @@ use serde_json::Value;
 
 /// The media type of gnostic's protobuf encoding. Clients still request the older spelling.
 const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
-const V2_PROTOBUF_ONCE: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
+const V2_PROTOBUF_DEPRECATED: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
 /// Cache lifetime of a document that is requested by its hash: one year.
-const KEPT_MILLIS: u64 = 365 * 24 * 60 * 60 * 1_000;
+const CACHE_MILLIS: u64 = 365 * 24 * 60 * 60 * 1_000;
 
 /// A document with an ETag, or 304 if the client has it.
 #[must_use]
-pub fn tagged(request: &Request, document: Option<Bytes>, media: HeaderValue) -> Response {
+pub fn with_etag(request: &Request, document: Option<Bytes>, media: HeaderValue) -> Response {
     let Some(document) = document else { return Response::page_not_found() };
     let tag = format!("{:016X}", fingerprint(&document));
-    under(request, &tag, document, media)
+    conditional_response(request, &tag, document, media)
 }
 
-fn under(request: &Request, tag: &str, document: Bytes, media: HeaderValue) -> Response {
+fn conditional_response(request: &Request, tag: &str, document: Bytes, media: HeaderValue) -> Response {
     let tag = format!("\"{tag}\"");
     let known = request.header(IF_NONE_MATCH).is_some_and(|tags| tags.split(',').any(|known| known.trim() == tag));
     let response = if known {
@@ -45,23 +45,23 @@ fn fingerprint(bytes: &[u8]) -> u64 {
 #[must_use]
 pub fn v2(served: &ServedKinds, request: &Request) -> Response {
     let accept = request.header(hyper::header::ACCEPT);
-    let Some(form) = first_of(accept, &["application/json", V2_PROTOBUF_ONCE, V2_PROTOBUF]) else {
+    let Some(format) = preferred_of(accept, &["application/json", V2_PROTOBUF_DEPRECATED, V2_PROTOBUF]) else {
         return not_acceptable();
     };
     let Some(json) = served.document("/openapi/v2", |kinds| Some(openapi::document_v2(kinds))) else {
         return Response::page_not_found();
     };
     let tag = format!("{:016X}", fingerprint(&json));
-    let (document, media) = if form == "application/json" {
+    let (document, media) = if format == "application/json" {
         (json, JSON)
     } else {
-        let made = served.made("/openapi/v2 in protobuf", |_| {
+        let encoded = served.cached_bytes("/openapi/v2 in protobuf", |_| {
             let document: Value = serde_json::from_slice(&json).ok()?;
             Some(openapi::protobuf_v2(&document).into())
         });
-        (made.unwrap_or_default(), HeaderValue::from_static(V2_PROTOBUF))
+        (encoded.unwrap_or_default(), HeaderValue::from_static(V2_PROTOBUF))
     };
-    under(request, &tag, document, media).with(VARY, "Accept")
+    conditional_response(request, &tag, document, media).with(VARY, "Accept")
 }
 
 fn not_acceptable() -> Response {
@@ -73,7 +73,7 @@ fn not_acceptable() -> Response {
 /// `GET /openapi/v3`. Kubernetes sets no content type here, so Go sends `text/plain`.
 #[must_use]
 pub fn index(served: &ServedKinds, request: &Request) -> Response {
-    tagged(request, served.document("/openapi/v3", |kinds| Some(openapi::index(kinds))), TEXT)
+    with_etag(request, served.document("/openapi/v3", |kinds| Some(openapi::index(kinds))), TEXT)
 }
 
 /// `GET /openapi/v3/NAME`. With the current `hash` the response is immutable; an outdated hash is redirected.
@@ -84,7 +84,7 @@ pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str
         ["apis", group, version] => (group, version),
         _ => return Response::page_not_found(),
     };
-    if first_of(request.header(hyper::header::ACCEPT), &["application/json"]).is_none() {
+    if preferred_of(request.header(hyper::header::ACCEPT), &["application/json"]).is_none() {
         return not_acceptable();
     }
     let Some(document) = served.document(name, |kinds| openapi::document(kinds, group, version)) else {
@@ -92,16 +92,16 @@ pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str
     };
     let tag = openapi::hash(&served.kinds, group, version);
     match hash.filter(|hash| !hash.is_empty()) {
-        None => under(request, &tag, document, JSON).with(VARY, "Accept"),
+        None => conditional_response(request, &tag, document, JSON).with(VARY, "Accept"),
         Some(hash) if hash == tag => {
-            let expires = Millis(rt::wall().saturating_add(KEPT_MILLIS)).http_date();
-            let response = under(request, &tag, document, JSON).with(VARY, "Accept");
+            let expires = Millis(rt::wall().saturating_add(CACHE_MILLIS)).http_date();
+            let response = conditional_response(request, &tag, document, JSON).with(VARY, "Accept");
             response.with(CACHE_CONTROL, "public, immutable").with(EXPIRES, &expires)
         }
         Some(_) => {
-            let place = format!("/openapi/v3/{name}?hash={tag}");
+            let location = format!("/openapi/v3/{name}?hash={tag}");
             let response = Response::new(301, JSON, Content::Whole(Bytes::new()));
-            response.with(ETAG, &format!("\"{tag}\"")).with(VARY, "Accept").with(LOCATION, &place)
+            response.with(ETAG, &format!("\"{tag}\"")).with(VARY, "Accept").with(LOCATION, &location)
         }
     }
 }

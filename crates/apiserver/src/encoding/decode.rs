@@ -1,7 +1,7 @@
 //! Decodes request bodies from JSON, YAML or protobuf, and reports unknown and duplicate fields (`fieldValidation`).
-use crate::encoding::negotiation::{self, Body};
+use crate::encoding::negotiation::{self, BodyFormat};
 use crate::http::request::Request;
-use crate::limits::{PLAIN_BYTES_MAX, YAML_AT_ONCE_BYTES_MAX};
+use crate::limits::{PLAIN_BYTES_MAX, YAML_INLINE_BYTES_MAX};
 use crate::request::options::FieldValidation;
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
@@ -23,12 +23,12 @@ pub struct Decoded {
 ///
 /// # Errors
 /// 415 for an unsupported media type. 400 for a malformed body or, under Strict, for unknown and duplicate fields.
-pub async fn object(call: &ResourceRequest, validation: FieldValidation) -> Result<Decoded, Status> {
-    let form = negotiation::body(call.request.header(CONTENT_TYPE))?;
-    let kind = call.kind.clone();
+pub async fn object(request: &ResourceRequest, validation: FieldValidation) -> Result<Decoded, Status> {
+    let form = negotiation::body_format(request.http.header(CONTENT_TYPE))?;
+    let kind = request.kind.clone();
     let (value, field_errors) =
-        decode_blocking(form, &call.request.body, move |bytes| decode_object(&kind, form, bytes)).await?;
-    Ok(Decoded { value, warnings: apply_field_validation(&call.kind, validation, field_errors)? })
+        decode_blocking(form, &request.http.body, move |bytes| decode_object(&kind, form, bytes)).await?;
+    Ok(Decoded { value, warnings: apply_field_validation(&request.kind, validation, field_errors)? })
 }
 
 /// Calls `read`, on a blocking thread if the body is large YAML: YAML costs a hundred times as much as JSON.
@@ -36,11 +36,11 @@ pub async fn object(call: &ResourceRequest, validation: FieldValidation) -> Resu
 /// # Errors
 /// The error of `read`.
 pub async fn decode_blocking<T: Send + 'static>(
-    form: Body,
+    form: BodyFormat,
     body: &Bytes,
     read: impl FnOnce(&[u8]) -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    if form != Body::Yaml || body.len() <= YAML_AT_ONCE_BYTES_MAX {
+    if form != BodyFormat::Yaml || body.len() <= YAML_INLINE_BYTES_MAX {
         return read(body);
     }
     let body = body.clone();
@@ -109,7 +109,7 @@ fn parse_small_object(request: &Request) -> Result<Option<(Value, Vec<String>)>,
         let message = format!("Request entity too large: limit is {PLAIN_BYTES_MAX} for options and subresources");
         return Err(Status::new(413, "RequestEntityTooLarge", message));
     }
-    let (value, duplicates) = parse(negotiation::body(request.header(CONTENT_TYPE))?, &request.body)?;
+    let (value, duplicates) = parse(negotiation::body_format(request.header(CONTENT_TYPE))?, &request.body)?;
     if !value.is_object() {
         return Err(Status::bad_request("the request body is not a JSON object"));
     }
@@ -120,7 +120,7 @@ fn parse_small_object(request: &Request) -> Result<Option<(Value, Vec<String>)>,
 ///
 /// # Errors
 /// 400 if it is malformed.
-pub fn value(form: Body, bytes: &[u8]) -> Result<Value, Status> {
+pub fn value(form: BodyFormat, bytes: &[u8]) -> Result<Value, Status> {
     parse(form, bytes).map(|(value, _)| value)
 }
 
@@ -128,11 +128,11 @@ pub fn value(form: Body, bytes: &[u8]) -> Result<Value, Status> {
 ///
 /// # Errors
 /// 400 if it is malformed.
-pub fn parse(form: Body, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
+pub fn parse(form: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
     match form {
-        Body::Json => json::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
-        Body::Yaml => yaml::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
-        Body::Protobuf => protobuf::parse(bytes).map(|value| (Vec::new(), value)),
+        BodyFormat::Json => json::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
+        BodyFormat::Yaml => yaml::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
+        BodyFormat::Protobuf => protobuf::parse(bytes).map(|value| (Vec::new(), value)),
     }
     .map(|(duplicates, value)| (value, duplicates))
 }
@@ -151,14 +151,14 @@ pub fn check_message_fields(name: &str, value: &mut Value) -> Result<Vec<String>
 }
 
 /// Decodes an object of `kind`. Also returns its unknown and duplicate fields, in document order.
-fn decode_object(kind: &Kind, form: Body, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
+fn decode_object(kind: &Kind, form: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
     let (mut value, duplicates) = parse(form, bytes).map_err(|mut status| {
         if status.code == 400 {
             status.message = unrecognized(kind, &status.message, bytes);
         }
         status
     })?;
-    if let Some(found) = go_type_name(&value).filter(|_| form == Body::Json) {
+    if let Some(found) = go_type_name(&value).filter(|_| form == BodyFormat::Json) {
         let reason = format!(
             "couldn't get version/kind; json parse error: json: cannot unmarshal {found} into Go value of type struct \
              {{ APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }}"

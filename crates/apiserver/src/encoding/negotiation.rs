@@ -14,7 +14,7 @@ pub enum ResponseFormat {
 
 /// The formats that an endpoint supports besides JSON and YAML.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Offer {
+pub struct SupportedFormats {
     /// Table and PartialObjectMetadata.
     pub converted: bool,
     /// Protobuf; built-in kinds only.
@@ -25,7 +25,7 @@ pub struct Offer {
 
 /// The format of a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Body {
+pub enum BodyFormat {
     Json,
     Yaml,
     Protobuf,
@@ -33,7 +33,7 @@ pub enum Body {
 
 /// JSON Patch (RFC 6902), JSON Merge Patch (RFC 7396), strategic merge patch, server-side apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patch {
+pub enum PatchType {
     Json,
     Merge,
     Strategic,
@@ -44,7 +44,7 @@ pub enum Patch {
 ///
 /// # Errors
 /// 406 if there is none.
-pub fn form(accept: Option<&str>, offer: Offer) -> Result<ResponseFormat, Status> {
+pub fn response_format(accept: Option<&str>, supported: SupportedFormats) -> Result<ResponseFormat, Status> {
     let accept = accept.unwrap_or_default();
     if accept.trim().is_empty() {
         return Ok(ResponseFormat::Json);
@@ -53,29 +53,31 @@ pub fn form(accept: Option<&str>, offer: Offer) -> Result<ResponseFormat, Status
     let found = clauses
         .iter()
         .flat_map(|clause| MEDIA.map(|media| (clause, media)))
-        .find_map(|(clause, media)| if clause.takes(media) { clause.form(media, offer) } else { None });
+        .find_map(|(clause, media)| if clause.accepts(media) { clause.format(media, supported) } else { None });
     match found {
-        Some(ResponseFormat::Yaml) if offer.watch => {
+        Some(ResponseFormat::Yaml) if supported.watch => {
             Err(not_acceptable("application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch"))
         }
-        Some(form) => Ok(form),
+        Some(format) => Ok(format),
         None => Err(not_acceptable("application/json, application/yaml, application/vnd.kubernetes.protobuf")),
     }
 }
 
 /// The format of an error response: never a Table, and JSON if negotiation fails.
 #[must_use]
-pub fn form_of_error(accept: Option<&str>) -> ResponseFormat {
-    form(accept, Offer { protobuf: true, ..Offer::default() }).unwrap_or(ResponseFormat::Json)
+pub fn error_format(accept: Option<&str>) -> ResponseFormat {
+    response_format(accept, SupportedFormats { protobuf: true, ..SupportedFormats::default() })
+        .unwrap_or(ResponseFormat::Json)
 }
 
 /// Checks that the client accepts some media type of built-in kinds, ignoring parameters.
 ///
 /// # Errors
 /// 406 with the message of Kubernetes' router.
-pub fn routed(accept: Option<&str>, list: bool) -> Result<(), Status> {
+pub fn check_acceptable(accept: Option<&str>, list: bool) -> Result<(), Status> {
     let accept = accept.unwrap_or_default();
-    if accept.trim().is_empty() || clauses(accept).iter().any(|clause| MEDIA.iter().any(|media| clause.takes(media))) {
+    if accept.trim().is_empty() || clauses(accept).iter().any(|clause| MEDIA.iter().any(|media| clause.accepts(media)))
+    {
         return Ok(());
     }
     let streams =
@@ -88,11 +90,11 @@ pub fn routed(accept: Option<&str>, list: bool) -> Result<(), Status> {
 
 /// The client's preferred media type among `known`; the first one if there is no `Accept` header.
 #[must_use]
-pub fn first_of<'a>(accept: Option<&str>, known: &[&'a str]) -> Option<&'a str> {
+pub fn preferred_of<'a>(accept: Option<&str>, known: &[&'a str]) -> Option<&'a str> {
     let accept = accept.filter(|accept| !accept.trim().is_empty()).unwrap_or("*/*");
     clauses(accept).iter().find_map(|clause| {
-        let takes = |media: &&&str| media.split_once('/').is_some_and(|(_, subtype)| clause.takes(subtype));
-        known.iter().find(takes).copied()
+        let accepts = |media: &&&str| media.split_once('/').is_some_and(|(_, subtype)| clause.accepts(subtype));
+        known.iter().find(accepts).copied()
     })
 }
 
@@ -138,12 +140,12 @@ impl<'a> Clause<'a> {
         Some(clause)
     }
 
-    fn takes(&self, subtype: &str) -> bool {
+    fn accepts(&self, subtype: &str) -> bool {
         matches!((self.kind, self.subtype), ("*" | "application", "*"))
             || (self.kind, self.subtype) == ("application", subtype)
     }
 
-    fn form(&self, media: &str, offer: Offer) -> Option<ResponseFormat> {
+    fn format(&self, media: &str, supported: SupportedFormats) -> Option<ResponseFormat> {
         let (mut converts, mut kind, mut version, mut group) = (false, "", "", "");
         for (name, value) in &self.parameters {
             match *name {
@@ -154,12 +156,12 @@ impl<'a> Clause<'a> {
                 _ => {}
             }
         }
-        let converted = offer.converted && (version, group) == ("v1", "meta.k8s.io");
+        let converted = supported.converted && (version, group) == ("v1", "meta.k8s.io");
         match (kind, media) {
             _ if !converts => match media {
                 "json" => Some(ResponseFormat::Json),
                 "yaml" => Some(ResponseFormat::Yaml),
-                _ => offer.protobuf.then_some(ResponseFormat::Protobuf),
+                _ => supported.protobuf.then_some(ResponseFormat::Protobuf),
             },
             ("Table", "json") if converted => Some(ResponseFormat::Table),
             ("PartialObjectMetadata" | "PartialObjectMetadataList", "json") if converted => {
@@ -197,11 +199,11 @@ pub fn aggregated(accept: Option<&str>) -> Option<&'static str> {
 ///
 /// # Errors
 /// 415 for an unsupported media type.
-pub fn body(content_type: Option<&str>) -> Result<Body, Status> {
+pub fn body_format(content_type: Option<&str>) -> Result<BodyFormat, Status> {
     match media(content_type) {
-        "" | "application/json" => Ok(Body::Json),
-        "application/yaml" => Ok(Body::Yaml),
-        "application/vnd.kubernetes.protobuf" => Ok(Body::Protobuf),
+        "" | "application/json" => Ok(BodyFormat::Json),
+        "application/yaml" => Ok(BodyFormat::Yaml),
+        "application/vnd.kubernetes.protobuf" => Ok(BodyFormat::Protobuf),
         _ => {
             let message = "the body of the request was in an unknown format - accepted media types include: \
                 application/json, application/yaml, application/vnd.kubernetes.protobuf";
@@ -222,7 +224,7 @@ mod tests {
 
     #[test]
     fn forms_are_taken_in_the_order_of_the_client() {
-        let all = Offer { converted: true, protobuf: true, watch: false };
+        let all = SupportedFormats { converted: true, protobuf: true, watch: false };
         let table = [
             (None, Some(ResponseFormat::Json)),
             (Some("application/json, */*"), Some(ResponseFormat::Json)),
@@ -251,31 +253,38 @@ mod tests {
             (Some("text/html;;;,,="), None),
         ];
         for (accept, want) in table {
-            assert_eq!(form(accept, all).ok(), want, "{accept:?}");
+            assert_eq!(response_format(accept, all).ok(), want, "{accept:?}");
         }
-        let custom = Offer { protobuf: false, ..all };
+        let custom = SupportedFormats { protobuf: false, ..all };
         assert_eq!(
-            form(Some("application/vnd.kubernetes.protobuf,application/json"), custom),
+            response_format(Some("application/vnd.kubernetes.protobuf,application/json"), custom),
             Ok(ResponseFormat::Json)
         );
-        assert_eq!(form(Some("application/vnd.kubernetes.protobuf"), custom).map_err(|status| status.code), Err(406));
-        let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
-        assert_eq!(form(Some(metadata), custom), Ok(ResponseFormat::MetadataProtobuf));
-        let watch = Offer { watch: true, ..all };
-        assert_eq!(form(Some("application/yaml"), watch).map_err(|status| status.code), Err(406));
         assert_eq!(
-            form(Some("application/json;as=Table;v=v1;g=meta.k8s.io"), Offer::default()).map_err(|s| s.code),
+            response_format(Some("application/vnd.kubernetes.protobuf"), custom).map_err(|status| status.code),
             Err(406)
         );
-        assert!(routed(Some("application/json;as=Table"), false).is_ok() && routed(Some("text/html"), true).is_err());
-        assert_eq!(form_of_error(Some("text/html")), ResponseFormat::Json);
+        let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+        assert_eq!(response_format(Some(metadata), custom), Ok(ResponseFormat::MetadataProtobuf));
+        let watch = SupportedFormats { watch: true, ..all };
+        assert_eq!(response_format(Some("application/yaml"), watch).map_err(|status| status.code), Err(406));
         assert_eq!(
-            form_of_error(Some(&format!("{metadata},application/vnd.kubernetes.protobuf"))),
+            response_format(Some("application/json;as=Table;v=v1;g=meta.k8s.io"), SupportedFormats::default())
+                .map_err(|s| s.code),
+            Err(406)
+        );
+        assert!(
+            check_acceptable(Some("application/json;as=Table"), false).is_ok()
+                && check_acceptable(Some("text/html"), true).is_err()
+        );
+        assert_eq!(error_format(Some("text/html")), ResponseFormat::Json);
+        assert_eq!(
+            error_format(Some(&format!("{metadata},application/vnd.kubernetes.protobuf"))),
             ResponseFormat::Protobuf
         );
         let v2 = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
         assert_eq!((aggregated(Some(v2)), aggregated(Some("application/json"))), (Some("v2"), None));
-        assert_eq!(body(Some("application/json; charset=utf-8")), Ok(Body::Json));
-        assert_eq!(body(Some("text/plain")).map_err(|status| status.code), Err(415));
+        assert_eq!(body_format(Some("application/json; charset=utf-8")), Ok(BodyFormat::Json));
+        assert_eq!(body_format(Some("text/plain")).map_err(|status| status.code), Err(415));
     }
 }

@@ -1,6 +1,6 @@
 //! Encodes objects in the requested version and format: JSON, YAML, protobuf, Table or metadata only. Stored JSON is
 //! sent unchanged when possible.
-use crate::encoding::negotiation::{ResponseFormat, form_of_error};
+use crate::encoding::negotiation::{ResponseFormat, error_format};
 use crate::http::request::{Content, Response};
 use crate::request::resource::ResourceRequest;
 use api::codec::protobuf::encode::Printer;
@@ -23,8 +23,8 @@ pub struct VersionEncoder {
 
 impl VersionEncoder {
     #[must_use]
-    pub fn of(call: &ResourceRequest) -> Self {
-        Self::new(&call.kind)
+    pub fn of(request: &ResourceRequest) -> Self {
+        Self::new(&request.kind)
     }
 
     #[must_use]
@@ -36,7 +36,7 @@ impl VersionEncoder {
     /// The stored bytes, converted only if the object has another version or is older than its schema.
     #[must_use]
     pub fn bytes(&self, object: &Object) -> Bytes {
-        if self.own(object) {
+        if self.needs_no_conversion(object) {
             return object.bytes.clone();
         }
         serde_json::to_vec(&self.value(object)).unwrap_or_default().into()
@@ -45,7 +45,7 @@ impl VersionEncoder {
     #[must_use]
     pub fn value(&self, object: &Object) -> Value {
         let value = object.value();
-        if self.own(object) {
+        if self.needs_no_conversion(object) {
             return value;
         }
         let mut value = api::kinds::from_storage(&self.kind, value);
@@ -58,31 +58,30 @@ impl VersionEncoder {
     }
 
     /// Whether the object is stored in this version and was written under its current schema.
-    fn own(&self, object: &Object) -> bool {
+    fn needs_no_conversion(&self, object: &Object) -> bool {
         object.revision.0 > self.kind.defined && object.bytes.starts_with(&self.head)
     }
 }
 
 #[must_use]
-pub fn bytes(call: &ResourceRequest, object: &Object) -> Bytes {
-    VersionEncoder::of(call).bytes(object)
+pub fn bytes(request: &ResourceRequest, object: &Object) -> Bytes {
+    VersionEncoder::of(request).bytes(object)
 }
 
 #[must_use]
-pub fn value(call: &ResourceRequest, object: &Object) -> Value {
-    VersionEncoder::of(call).value(object)
+pub fn value(request: &ResourceRequest, object: &Object) -> Value {
+    VersionEncoder::of(request).value(object)
 }
 
 /// `PartialObjectMetadata`.
 #[must_use]
-pub fn metadata(call: &ResourceRequest, object: &Object) -> Value {
-    let _ = call;
-    partial(&object.value())
+pub fn metadata(object: &Object) -> Value {
+    partial_metadata(&object.value())
 }
 
 /// `PartialObjectMetadata` of a decoded object.
 #[must_use]
-pub fn partial(object: &Value) -> Value {
+pub fn partial_metadata(object: &Value) -> Value {
     let meta = object.get("metadata").cloned().unwrap_or_else(|| json!({}));
     json!({"kind": PARTIAL, "apiVersion": META_VERSION, "metadata": meta})
 }
@@ -91,17 +90,17 @@ pub fn partial(object: &Value) -> Value {
 ///
 /// # Errors
 /// 400 for an unknown `includeObject`.
-pub fn one(call: &ResourceRequest, code: u16, object: &Arc<Object>) -> Result<Response, Status> {
-    match call.form {
-        ResponseFormat::Json => Ok(Response::json(code, bytes(call, object))),
-        ResponseFormat::Yaml => yaml(code, &value(call, object)),
+pub fn respond(request: &ResourceRequest, code: u16, object: &Arc<Object>) -> Result<Response, Status> {
+    match request.format {
+        ResponseFormat::Json => Ok(Response::json(code, bytes(request, object))),
+        ResponseFormat::Yaml => yaml(code, &value(request, object)),
         ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf => {
-            Ok(Response::protobuf(code, ProtobufEncoder::of(call)?.object(object)?))
+            Ok(Response::protobuf(code, ProtobufEncoder::of(request)?.object(object)?))
         }
-        ResponseFormat::Metadata => Ok(Response::value(code, &metadata(call, object))),
+        ResponseFormat::Metadata => Ok(Response::value(code, &metadata(object))),
         ResponseFormat::Table => {
             let mut response =
-                table(call, json!({"resourceVersion": object.revision.to_string()}), std::slice::from_ref(object))?;
+                table(request, json!({"resourceVersion": object.revision.to_string()}), std::slice::from_ref(object))?;
             response.code = hyper::StatusCode::from_u16(code).unwrap_or(hyper::StatusCode::OK);
             Ok(response)
         }
@@ -112,22 +111,22 @@ pub fn one(call: &ResourceRequest, code: u16, object: &Arc<Object>) -> Result<Re
 ///
 /// # Errors
 /// 500 if encoding fails.
-pub fn answer(call: &ResourceRequest, code: u16, value: &Value) -> Result<Response, Status> {
-    answer_in(call.form, code, value)
+pub fn respond_value(request: &ResourceRequest, code: u16, value: &Value) -> Result<Response, Status> {
+    respond_value_in(request.format, code, value)
 }
 
 /// As `respond_value`, in the given format.
 ///
 /// # Errors
 /// 500 if encoding fails.
-pub fn answer_in(form: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
-    match form {
-        ResponseFormat::Metadata => Ok(Response::value(code, &partial(value))),
+pub fn respond_value_in(format: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
+    match format {
+        ResponseFormat::Metadata => Ok(Response::value(code, &partial_metadata(value))),
         ResponseFormat::MetadataProtobuf => {
             let json = serde_json::to_vec(value).unwrap_or_default();
             Ok(Response::protobuf(code, Printer::metadata().object(META_VERSION, PARTIAL, &json)?))
         }
-        _ => plain(form, code, value),
+        _ => respond_unconverted(format, code, value),
     }
 }
 
@@ -135,31 +134,31 @@ pub fn answer_in(form: ResponseFormat, code: u16, value: &Value) -> Result<Respo
 ///
 /// # Errors
 /// 500 if encoding fails.
-pub fn plain(form: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
-    let protobuf = matches!(form, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
+pub fn respond_unconverted(format: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
+    let protobuf = matches!(format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
     let names = (value["apiVersion"].as_str().unwrap_or_default(), value["kind"].as_str().unwrap_or_default());
     match if protobuf { Printer::of_kind(names.0, names.1) } else { None } {
         Some(printer) => {
             let json = serde_json::to_vec(value).unwrap_or_default();
             Ok(Response::protobuf(code, printer.object(names.0, names.1, &json)?))
         }
-        None if form == ResponseFormat::Yaml => yaml(code, value),
+        None if format == ResponseFormat::Yaml => yaml(code, value),
         None => Ok(Response::value(code, value)),
     }
 }
 
 /// An error response in a format that the client accepts.
 #[must_use]
-pub fn refused(accept: Option<&str>, status: Status) -> Response {
-    let form = form_of_error(accept);
-    if form == ResponseFormat::Json {
+pub fn respond_error(accept: Option<&str>, status: Status) -> Response {
+    let format = error_format(accept);
+    if format == ResponseFormat::Json {
         return status.into();
     }
-    let told = plain(form, status.code, &status.to_value());
+    let encoded = respond_unconverted(format, status.code, &status.to_value());
     let mut response = Response::from(status);
-    if let Ok(told) = told {
-        response.content = told.content;
-        response.headers.extend(told.headers);
+    if let Ok(encoded) = encoded {
+        response.content = encoded.content;
+        response.headers.extend(encoded.headers);
     }
     response
 }
@@ -180,9 +179,9 @@ pub struct ProtobufEncoder {
 impl ProtobufEncoder {
     /// # Errors
     /// 500 for a kind without a protobuf message. Content negotiation prevents this.
-    pub fn of(call: &ResourceRequest) -> Result<Self, Status> {
-        let (kind, version) = (&call.kind, VersionEncoder::of(call));
-        if call.form == ResponseFormat::MetadataProtobuf {
+    pub fn of(request: &ResourceRequest) -> Result<Self, Status> {
+        let (kind, version) = (&request.kind, VersionEncoder::of(request));
+        if request.format == ResponseFormat::MetadataProtobuf {
             let (api_version, printer) = (META_VERSION.to_owned(), Printer::metadata());
             return Ok(Self {
                 printer,
@@ -227,12 +226,12 @@ pub fn yaml(code: u16, value: &Value) -> Result<Response, Status> {
 
 /// # Errors
 /// 400 for an unknown `includeObject`.
-pub fn table(call: &ResourceRequest, meta: Value, objects: &[Arc<Object>]) -> Result<Response, Status> {
-    let include = Include::of(call)?;
-    let columns = api::table::columns(&call.kind);
+pub fn table(request: &ResourceRequest, meta: Value, objects: &[Arc<Object>]) -> Result<Response, Status> {
+    let include = IncludeObject::of(request)?;
+    let columns = api::table::columns(&request.kind);
     // Under `/asof/`, ages are relative to that moment.
-    let now = call.past.as_ref().map_or_else(|| Millis(rt::wall()), |past| past.time());
-    let version = VersionEncoder::of(call);
+    let now = request.past.as_ref().map_or_else(|| Millis(rt::wall()), |past| past.time());
+    let version = VersionEncoder::of(request);
     let rows: Vec<Value> = objects.iter().map(|object| row(&version, include, object, now)).collect();
     let table = json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta, "columnDefinitions": columns, "rows": rows});
     Ok(Response::value(200, &table))
@@ -240,17 +239,17 @@ pub fn table(call: &ResourceRequest, meta: Value, objects: &[Arc<Object>]) -> Re
 
 /// The `includeObject` parameter: how much of the object a table row contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Include {
+pub enum IncludeObject {
     Nothing,
     Metadata,
     Object,
 }
 
-impl Include {
+impl IncludeObject {
     /// # Errors
     /// 400 for an unknown value.
-    pub fn of(call: &ResourceRequest) -> Result<Self, Status> {
-        match call.query.get("includeObject").unwrap_or("Metadata") {
+    pub fn of(request: &ResourceRequest) -> Result<Self, Status> {
+        match request.query.get("includeObject").unwrap_or("Metadata") {
             "None" => Ok(Self::Nothing),
             "Metadata" => Ok(Self::Metadata),
             "Object" => Ok(Self::Object),
@@ -263,13 +262,13 @@ impl Include {
 
 /// One row of a table, as of `now`.
 #[must_use]
-pub fn row(version: &VersionEncoder, include: Include, object: &Object, now: Millis) -> Value {
+pub fn row(version: &VersionEncoder, include: IncludeObject, object: &Object, now: Millis) -> Value {
     let value = version.value(object);
     let cells = api::table::cells(&version.kind, &value, now);
     let shown = match include {
-        Include::Nothing => return json!({"cells": cells}),
-        Include::Metadata => partial(&value),
-        Include::Object => value,
+        IncludeObject::Nothing => return json!({"cells": cells}),
+        IncludeObject::Metadata => partial_metadata(&value),
+        IncludeObject::Object => value,
     };
     json!({"cells": cells, "object": shown})
 }

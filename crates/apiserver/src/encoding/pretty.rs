@@ -7,43 +7,43 @@ use hyper::header::{ACCEPT, CONTENT_TYPE};
 use serde_json::Value;
 
 /// User agents that get indented JSON by default.
-const PEOPLE: [&str; 3] = ["curl", "Wget", "Mozilla/5.0"];
+const INTERACTIVE_AGENTS: [&str; 3] = ["curl", "Wget", "Mozilla/5.0"];
 
 /// Whether to indent, according to the `pretty` parameter or else the user agent.
 #[must_use]
-pub fn wanted(request: &Request) -> bool {
+pub fn is_requested(request: &Request) -> bool {
     let accept = request.header(ACCEPT).unwrap_or_default();
     if accept.split([',', ';']).any(|part| part.trim() == "pretty=1") {
         return true;
     }
-    let said = request.uri.query().filter(|query| query.contains("pretty"));
-    let said = said.and_then(|query| Parameters::parse(Some(query)).ok());
-    match said.as_ref().and_then(|query| query.get("pretty")) {
+    let parameter = request.uri.query().filter(|query| query.contains("pretty"));
+    let parameter = parameter.and_then(|query| Parameters::parse(Some(query)).ok());
+    match parameter.as_ref().and_then(|query| query.get("pretty")) {
         // Go's strconv.ParseBool; invalid values are false.
-        Some(said) => matches!(said, "1" | "t" | "T" | "true" | "TRUE" | "True"),
-        None => PEOPLE.iter().any(|people| request.agent().starts_with(people)),
+        Some(parameter) => matches!(parameter, "1" | "t" | "T" | "true" | "TRUE" | "True"),
+        None => INTERACTIVE_AGENTS.iter().any(|agent| request.agent().starts_with(agent)),
     }
 }
 
 /// Whether responses at `path` may be indented. Fixed documents are never reformatted.
 #[must_use]
-pub fn negotiated(path: &str) -> bool {
+pub fn applies_to(path: &str) -> bool {
     let document = ["/openapi", "/.well-known/", "/metrics", "/rutter/"];
     !document.iter().any(|document| path.starts_with(document))
 }
 
 /// The response indented, if it is JSON.
 #[must_use]
-pub fn indented(mut response: Response) -> Response {
+pub fn indent(mut response: Response) -> Response {
     let json = |value: &hyper::header::HeaderValue| value.as_bytes().starts_with(b"application/json");
     if !response.headers.get(CONTENT_TYPE).is_some_and(json) {
         return response;
     }
     response.content = match response.content {
-        Content::Whole(bytes) => Content::Whole(Indenter::default().piece(&bytes)),
-        Content::Pieces(pieces) => {
+        Content::Whole(bytes) => Content::Whole(Indenter::default().chunk(&bytes)),
+        Content::Chunks(chunks) => {
             let mut indenter = Indenter::default();
-            Content::Pieces(pieces.map(move |piece| indenter.piece(&piece)).boxed())
+            Content::Chunks(chunks.map(move |chunk| indenter.chunk(&chunk)).boxed())
         }
         other @ Content::Upgrade(_) => other,
     };
@@ -53,21 +53,21 @@ pub fn indented(mut response: Response) -> Response {
 /// A value as Go's `MarshalIndent` writes it.
 #[must_use]
 pub fn text(value: &Value) -> Bytes {
-    Indenter::default().piece(value.to_string().as_bytes())
+    Indenter::default().chunk(value.to_string().as_bytes())
 }
 
 /// Parser state that is carried from one chunk to the next.
 #[derive(Debug, Default)]
 struct Indenter {
     depth: usize,
-    in_text: bool,
+    in_string: bool,
     escaped: bool,
     /// The previous byte was an opening bracket. Empty objects and arrays stay on one line.
     opened: bool,
 }
 
 impl Indenter {
-    fn piece(&mut self, bytes: &[u8]) -> Bytes {
+    fn chunk(&mut self, bytes: &[u8]) -> Bytes {
         let mut out = Vec::with_capacity(bytes.len() * 2);
         for byte in bytes {
             self.byte(&mut out, *byte);
@@ -76,9 +76,9 @@ impl Indenter {
     }
 
     fn byte(&mut self, out: &mut Vec<u8>, byte: u8) {
-        if self.in_text {
+        if self.in_string {
             out.push(byte);
-            self.in_text = self.escaped || byte != b'"';
+            self.in_string = self.escaped || byte != b'"';
             self.escaped = byte == b'\\' && !self.escaped;
             return;
         }
@@ -106,7 +106,7 @@ impl Indenter {
             }
             b',' => self.line(out),
             b':' => out.push(b' '),
-            b'"' => self.in_text = true,
+            b'"' => self.in_string = true,
             _ => {}
         }
     }
@@ -131,8 +131,8 @@ mod tests {
         for cut in 0..plain.len() {
             let mut indenter = Indenter::default();
             let (first, second) = plain.as_bytes().split_at(cut);
-            assert_eq!([indenter.piece(first), indenter.piece(second)].concat(), want.as_bytes(), "{cut}");
+            assert_eq!([indenter.chunk(first), indenter.chunk(second)].concat(), want.as_bytes(), "{cut}");
         }
-        assert_eq!(Indenter::default().piece(want.as_bytes()), want, "indenting is idempotent");
+        assert_eq!(Indenter::default().chunk(want.as_bytes()), want, "indenting is idempotent");
     }
 }

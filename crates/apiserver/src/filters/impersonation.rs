@@ -33,16 +33,16 @@ struct ImpersonationHeaders {
 /// # Errors
 /// 400 for unreadable or empty headers, 403 if `user` may not impersonate any part of the identity.
 pub async fn impersonated_user(
-    room: &ServerState,
+    state: &ServerState,
     user: &UserInfo,
     request: &Request,
 ) -> Result<Option<UserInfo>, Status> {
-    let Some(wanted) = wanted(request)? else { return Ok(None) };
-    if wanted.name.is_empty() {
+    let Some(headers) = parse_headers(request)? else { return Ok(None) };
+    if headers.name.is_empty() {
         return Ok(None);
     }
-    let may = |group: &'static str, resource: &'static str, subresource: String, namespace: String, name: String| async move {
-        let attempt = AuthorizationAttributes {
+    let check = |group: &'static str, resource: &'static str, subresource: String, namespace: String, name: String| async move {
+        let attributes = AuthorizationAttributes {
             verb: "impersonate",
             group,
             resource,
@@ -51,29 +51,29 @@ pub async fn impersonated_user(
             name: &name,
             ..AuthorizationAttributes::default()
         };
-        authorize(room, user, &attempt).await
+        authorize(state, user, &attributes).await
     };
     let none = String::new;
-    match account(&wanted.name) {
-        Some((namespace, name)) => may("", "serviceaccounts", none(), namespace.into(), name.into()).await?,
-        None => may("", "users", none(), none(), wanted.name.clone()).await?,
+    match split_service_account(&headers.name) {
+        Some((namespace, name)) => check("", "serviceaccounts", none(), namespace.into(), name.into()).await?,
+        None => check("", "users", none(), none(), headers.name.clone()).await?,
     };
-    for group in &wanted.groups {
-        may("", "groups", none(), none(), group.clone()).await?;
+    for group in &headers.groups {
+        check("", "groups", none(), none(), group.clone()).await?;
     }
-    for (key, values) in &wanted.extra {
+    for (key, values) in &headers.extra {
         for value in values {
-            may(AUTHENTICATION, "userextras", key.clone(), none(), value.clone()).await?;
+            check(AUTHENTICATION, "userextras", key.clone(), none(), value.clone()).await?;
         }
     }
-    if !wanted.uid.is_empty() {
-        may(AUTHENTICATION, "uids", none(), none(), wanted.uid.clone()).await?;
+    if !headers.uid.is_empty() {
+        check(AUTHENTICATION, "uids", none(), none(), headers.uid.clone()).await?;
     }
-    Ok(Some(taken_for(wanted)))
+    Ok(Some(to_user(headers)))
 }
 
 /// Returns `None` if the request has no impersonation header.
-fn wanted(request: &Request) -> Result<Option<ImpersonationHeaders>, Status> {
+fn parse_headers(request: &Request) -> Result<Option<ImpersonationHeaders>, Status> {
     let mut names = request.headers.keys().filter(|name| name.as_str().starts_with(PREFIX)).peekable();
     if names.peek().is_none() {
         return Ok(None);
@@ -88,63 +88,64 @@ fn wanted(request: &Request) -> Result<Option<ImpersonationHeaders>, Status> {
             extra.insert(unescape(key, false).unwrap_or_else(|| key.to_owned()), all(name)?);
         }
     }
-    let wanted = ImpersonationHeaders { name: first(&USER)?, uid: first(&UID)?, groups: all(&GROUP)?, extra };
-    let nobody = wanted.name.is_empty() && wanted.uid.is_empty() && wanted.groups.is_empty() && wanted.extra.is_empty();
-    if nobody {
+    let headers = ImpersonationHeaders { name: first(&USER)?, uid: first(&UID)?, groups: all(&GROUP)?, extra };
+    let empty =
+        headers.name.is_empty() && headers.uid.is_empty() && headers.groups.is_empty() && headers.extra.is_empty();
+    if empty {
         // A proxy that has lost its user's name must not act with its own rights.
         return Err(Status::bad_request(
             "the request has Impersonate- headers, but they name no user, group, uid or extra",
         ));
     }
-    Ok(Some(wanted))
+    Ok(Some(headers))
 }
 
 /// The namespace and name of a service account's user.
-fn account(user: &str) -> Option<(&str, &str)> {
+fn split_service_account(user: &str) -> Option<(&str, &str)> {
     let (namespace, name) = user.strip_prefix(ACCOUNT)?.split_once(':')?;
     let valid =
         api::validation::names::subdomain(namespace).is_empty() && api::validation::names::subdomain(name).is_empty();
     valid.then_some((namespace, name))
 }
 
-fn taken_for(wanted: ImpersonationHeaders) -> UserInfo {
-    let mut groups: Vec<Box<str>> = wanted.groups.iter().map(|group| group.as_str().into()).collect();
-    if let Some((namespace, _)) = account(&wanted.name).filter(|_| groups.is_empty()) {
+fn to_user(headers: ImpersonationHeaders) -> UserInfo {
+    let mut groups: Vec<Box<str>> = headers.groups.iter().map(|group| group.as_str().into()).collect();
+    if let Some((namespace, _)) = split_service_account(&headers.name).filter(|_| groups.is_empty()) {
         groups = vec![ACCOUNTS.into(), format!("{ACCOUNTS}:{namespace}").into()];
     }
     let has = |groups: &[Box<str>], known: &str| groups.iter().any(|group| &**group == known);
-    if wanted.name == ANONYMOUS {
+    if headers.name == ANONYMOUS {
         if !has(&groups, UNAUTHENTICATED) {
             groups.push(UNAUTHENTICATED.into());
         }
     } else if !has(&groups, AUTHENTICATED) && !has(&groups, UNAUTHENTICATED) {
         groups.push(AUTHENTICATED.into());
     }
-    let extra = wanted
+    let extra = headers
         .extra
         .into_iter()
         .map(|(key, values)| (key.into_boxed_str(), values.into_iter().map(String::into_boxed_str).collect()));
-    UserInfo { name: wanted.name.into(), uid: wanted.uid.into(), groups, extra: extra.collect() }
+    UserInfo { name: headers.name.into(), uid: headers.uid.into(), groups, extra: extra.collect() }
 }
 
 /// Kubernetes' plain-text 500 for impersonating groups, extras or a uid without a user. The text shows Go's
 /// `ObjectReference` fields: kind, namespace, name, uid, API version, resource version, field path.
 #[must_use]
-pub fn nameless(request: &Request) -> Option<Response> {
-    let wanted = wanted(request).ok().flatten()?;
-    let mut told: Vec<String> = wanted.groups.iter().map(|group| format!("{{Group  {group}    }}")).collect();
-    for (key, values) in &wanted.extra {
-        told.extend(values.iter().map(|value| format!("{{UserExtra  {value}  {AUTHENTICATION}/v1  {key}}}")));
+pub fn reject_without_user(request: &Request) -> Option<Response> {
+    let headers = parse_headers(request).ok().flatten()?;
+    let mut references: Vec<String> = headers.groups.iter().map(|group| format!("{{Group  {group}    }}")).collect();
+    for (key, values) in &headers.extra {
+        references.extend(values.iter().map(|value| format!("{{UserExtra  {value}  {AUTHENTICATION}/v1  {key}}}")));
     }
-    if !wanted.uid.is_empty() {
-        told.push(format!("{{UID  {}  {AUTHENTICATION}/v1  }}", wanted.uid));
+    if !headers.uid.is_empty() {
+        references.push(format!("{{UID  {}  {AUTHENTICATION}/v1  }}", headers.uid));
     }
-    if !wanted.name.is_empty() || told.is_empty() {
+    if !headers.name.is_empty() || references.is_empty() {
         return None;
     }
     let uri = request.uri.path_and_query().map_or("", |uri| uri.as_str());
-    let told = told.join(" ");
-    let text = format!("Internal Server Error: {uri:?}: requested [{told}] without impersonating a user\n");
+    let references = references.join(" ");
+    let text = format!("Internal Server Error: {uri:?}: requested [{references}] without impersonating a user\n");
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     Some(Response::text(500, text).with(X_CONTENT_TYPE_OPTIONS, "nosniff"))
 }

@@ -12,23 +12,23 @@ const LEVEL: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel
 
 /// Caches the parsed flow schemas of the most recently used view.
 #[derive(Debug, Default)]
-pub struct Flows(Mutex<Known>);
+pub struct FlowClassifier(Mutex<CachedSchemas>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct CachedSchemas {
     part: ResourceSubset,
     /// In matching order: the schema, its uid, and the uid of its priority level.
     flows: Arc<[(FlowSchema, String, String)]>,
 }
 
-impl Flows {
+impl FlowClassifier {
     /// Adds the uids of the matching flow schema and its priority level to the response.
     #[must_use]
-    pub fn told(&self, view: &View, trail: &RequestContext, response: Response) -> Response {
-        if trail.actor().is_none() || trail.long_running() && trail.verb != "watch" {
+    pub fn add_headers(&self, view: &View, context: &RequestContext, response: Response) -> Response {
+        if context.actor().is_none() || context.long_running() && context.verb != "watch" {
             return response;
         }
-        let facts = trail.facts();
+        let facts = context.facts();
         let who = Who { user: facts.user, groups: facts.groups };
         let flows = self.of(view);
         match flows.iter().find(|(flow, ..)| flow.takes(who, &facts.attempt)) {
@@ -38,11 +38,11 @@ impl Flows {
     }
 
     fn of(&self, view: &View) -> Arc<[(FlowSchema, String, String)]> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if !known.part.is_current(view) {
-            *known = Known { part: view.part(&[SCHEMAS, LEVELS]), flows: flows(view).into() };
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !cached.part.is_current(view) {
+            *cached = CachedSchemas { part: view.part(&[SCHEMAS, LEVELS]), flows: flows(view).into() };
         }
-        known.flows.clone()
+        cached.flows.clone()
     }
 }
 

@@ -9,19 +9,20 @@ use std::time::Duration;
 /// 400 with Kubernetes' message if `timeout` is not a duration.
 pub fn of(query: &Parameters) -> Result<Duration, Status> {
     let Some(text) = query.get("timeout") else { return Ok(REQUEST_MAX) };
-    let nanos = duration::nanos(text)
-        .map_err(|why| Status::bad_request(format!("invalid timeout specified in the request URL - time: {why}")))?;
+    let nanos = duration::nanos(text).map_err(|error| {
+        Status::bad_request(format!("invalid timeout specified in the request URL - time: {error}"))
+    })?;
     // As in Kubernetes, zero or less means the default.
-    let asked = u64::try_from(nanos).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos);
-    Ok(asked.map_or(REQUEST_MAX, |asked| asked.min(REQUEST_MAX)))
+    let requested = u64::try_from(nanos).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos);
+    Ok(requested.map_or(REQUEST_MAX, |requested| requested.min(REQUEST_MAX)))
 }
 
 /// # Errors
 /// Kubernetes' 504 if `work` times out. A write that it has submitted may still be applied.
-pub async fn within<T>(most: Duration, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    rt::timeout(most, work).await.unwrap_or_else(|| {
-        let why = "Timeout: request did not complete within requested timeout - context deadline exceeded";
-        Err(Status::new(504, "Timeout", why).detailed())
+pub async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    rt::timeout(limit, work).await.unwrap_or_else(|| {
+        let error = "Timeout: request did not complete within requested timeout - context deadline exceeded";
+        Err(Status::new(504, "Timeout", error).detailed())
     })
 }
 

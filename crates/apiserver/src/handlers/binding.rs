@@ -1,6 +1,5 @@
 //! `pods/binding` and `bindings`: assigns a pod to the node that the client names.
-use crate::encoding::decode;
-use crate::encoding::object;
+use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
 use crate::read::consistency;
@@ -14,32 +13,32 @@ use api::status::Status;
 use serde_json::{Value, json};
 
 /// The success response to a Binding or an Eviction.
-pub(crate) fn created(call: &ResourceRequest) -> Result<Response, Status> {
+pub(crate) fn created(request: &ResourceRequest) -> Result<Response, Status> {
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
-    object::plain(call.form, 201, &status)
+    object::respond_unconverted(request.format, 201, &status)
 }
 
 /// Assigns the pod to its node. A pod can be bound only once.
 ///
 /// # Errors
 /// 404; 500 for an invalid target; 409 if the pod has a node already.
-pub async fn bind(call: &ResourceRequest) -> Result<Response, Status> {
-    let options = write_options("CreateOptions", &call.query)?;
-    let decoded = decode::message(&call.request, "api.core.v1.Binding", options.validation)?;
+pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
+    let options = write_options("CreateOptions", &request.query)?;
+    let decoded = decode::message(&request.http, "api.core.v1.Binding", options.validation)?;
     let decode::Decoded { value: binding, warnings } =
         decoded.ok_or_else(|| Status::bad_request("a Binding is required"))?;
     let name = metadata::text(&binding, "name");
-    if !call.target.subresource.is_empty() && name != call.target.name {
+    if !request.target.subresource.is_empty() && name != request.target.name {
         return Err(Status::bad_request("name in URL does not match name in Binding object"));
     }
     let node = target_node(&binding)?;
     let conflict = |reason: &str| Status::conflict("", "pods/binding", name, reason);
-    let key = api::object::key::Key::new("pods", &call.target.namespace, name);
+    let key = api::object::key::Key::new("pods", &request.target.namespace, name);
     for attempt in 1..=WRITE_ATTEMPTS {
         let view = if attempt == 1 {
-            consistency::for_write(&call.room).await?
+            consistency::for_write(&request.state).await?
         } else {
-            consistency::newest(&call.room).await?
+            consistency::newest(&request.state).await?
         };
         let current = view.get_key(&key).cloned().ok_or_else(|| Status::not_found("", "pods", name))?;
         let mut pod = current.value();
@@ -68,13 +67,13 @@ pub async fn bind(call: &ResourceRequest) -> Result<Response, Status> {
             pod_topology_labels::stand(&mut pod, node);
         }
         if options.dry_run {
-            return created(call).map(|answer| answer.warn(&warnings));
+            return created(request).map(|answer| answer.warn(&warnings));
         }
         let body = api::kinds::body("pods", &pod).map_err(|reason| Status::bad_request(reason.to_string()))?;
         let write =
             Write { key: key.clone(), condition: Condition::Revision(current.revision), change: Change::Put(body) };
-        match submit(call, view.revision(), vec![write]).await? {
-            Ok(_) => return created(call).map(|answer| answer.warn(&warnings)),
+        match submit(request, view.revision(), vec![write]).await? {
+            Ok(_) => return created(request).map(|answer| answer.warn(&warnings)),
             Err(refused) if refused.refusal == Refusal::NotFound => return Err(Status::not_found("", "pods", name)),
             Err(_) => {}
         }

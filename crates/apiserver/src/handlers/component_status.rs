@@ -2,8 +2,7 @@
 //! member that reaches a quorum reports all components as healthy.
 use crate::encoding::object;
 use crate::http::request::Response;
-use crate::read::consistency;
-use crate::read::list;
+use crate::read::{consistency, list};
 use crate::request::resource::{ResourceRequest, not_allowed};
 use api::object::facet::Facet;
 use api::object::{Object, Uid};
@@ -17,27 +16,28 @@ const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
 /// # Errors
 /// 404 for an unknown component, 503 without a quorum.
-pub async fn answer(call: &ResourceRequest, verb: &str) -> Result<Response, Status> {
-    let view = consistency::newest(&call.room).await?;
+pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {
+    let view = consistency::newest(&request.state).await?;
     match verb {
         "get" => {
-            let name = COMPONENTS.into_iter().find(|name| *name == call.target.name).ok_or_else(|| call.not_found())?;
-            object::one(call, 200, &component(call, name))
+            let name =
+                COMPONENTS.into_iter().find(|name| *name == request.target.name).ok_or_else(|| request.not_found())?;
+            object::respond(request, 200, &component(request, name))
         }
         "list" => {
             let meta = json!({"resourceVersion": view.revision().to_string()});
-            list::answered(call, meta, COMPONENTS.into_iter().map(|name| component(call, name)).collect()).await
+            list::respond(request, meta, COMPONENTS.into_iter().map(|name| component(request, name)).collect()).await
         }
         _ => Err(not_allowed()),
     }
 }
 
 /// Builds an object that is not in the store.
-fn component(call: &ResourceRequest, name: &str) -> Arc<Object> {
+fn component(request: &ResourceRequest, name: &str) -> Arc<Object> {
     let value = json!({"apiVersion": "v1", "kind": "ComponentStatus", "metadata": {"name": name},
         "conditions": [{"type": "Healthy", "status": "True", "message": "ok"}]});
     Arc::new(Object {
-        key: call.key(name),
+        key: request.key(name),
         uid: Uid(0),
         created: Millis(0),
         revision: Revision(0),

@@ -23,45 +23,47 @@ const BUDGETS: &str = "poddisruptionbudgets.policy";
 
 /// # Errors
 /// 404; 429 while a budget does not allow it.
-pub async fn evict(call: &ResourceRequest) -> Result<Response, Status> {
-    let validation = write_options("CreateOptions", &call.query)?.validation;
-    let decoded = decode::message(&call.request, "api.policy.v1.Eviction", validation)?;
+pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
+    let validation = write_options("CreateOptions", &request.query)?.validation;
+    let decoded = decode::message(&request.http, "api.policy.v1.Eviction", validation)?;
     let (eviction, warnings) = decoded.map(|decoded| (decoded.value, decoded.warnings)).unwrap_or_default();
     let named = crate::write::metadata::text(&eviction, "name");
-    if !named.is_empty() && named != call.target.name {
+    if !named.is_empty() && named != request.target.name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }
-    let options = delete_options(&call.query, eviction.get("deleteOptions"))?;
+    let options = delete_options(&request.query, eviction.get("deleteOptions"))?;
     for _ in 0..WRITE_ATTEMPTS {
-        let view = consistency::newest(&call.room).await?;
-        let pod = view.get_key(&call.key(&call.target.name)).cloned().ok_or_else(|| call.not_found())?;
-        deletion::check_preconditions(call, &options, &pod)?;
-        let mut writes = deletion_writes(call, &view, &options, &pod)?;
-        writes.extend(consume_budget(call, &view, &pod)?);
+        let view = consistency::newest(&request.state).await?;
+        let pod = view.get_key(&request.key(&request.target.name)).cloned().ok_or_else(|| request.not_found())?;
+        deletion::check_preconditions(request, &options, &pod)?;
+        let mut writes = deletion_writes(request, &view, &options, &pod)?;
+        writes.extend(consume_budget(request, &view, &pod)?);
         if writes.is_empty() || options.dry_run {
-            return created(call).map(|answer| answer.warn(&warnings));
+            return created(request).map(|answer| answer.warn(&warnings));
         }
-        match submit(call, view.revision(), writes).await? {
-            Ok(_) => return created(call).map(|answer| answer.warn(&warnings)),
-            Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => return Err(call.not_found()),
+        match submit(request, view.revision(), writes).await? {
+            Ok(_) => return created(request).map(|answer| answer.warn(&warnings)),
+            Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
+                return Err(request.not_found());
+            }
             Err(_) => {}
         }
     }
-    Err(call.conflict(MODIFIED))
+    Err(request.conflict(MODIFIED))
 }
 
 /// The writes that remove the pod or mark it for deletion.
 fn deletion_writes(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     view: &View,
     options: &DeleteOptions,
     pod: &Arc<Object>,
 ) -> Result<Vec<Write>, Status> {
-    let mut outcome = deletion::plan(call, view, options, pod)?;
+    let mut outcome = deletion::plan(request, view, options, pod)?;
     if let DeleteOutcome::Marked(value) = &mut outcome {
         set_disruption_target(value);
     }
-    outcome.into_writes(call, pod)
+    outcome.into_writes(request, pod)
 }
 
 /// Sets the DisruptionTarget condition, which tells the pod's controller that the pod did not fail (KEP-3329).
@@ -80,18 +82,18 @@ fn set_disruption_target(pod: &mut Value) {
 }
 
 /// The write that charges the eviction to the pod's budget; `None` if no budget is affected.
-fn consume_budget(call: &ResourceRequest, view: &View, pod: &Arc<Object>) -> Result<Option<Write>, Status> {
+fn consume_budget(request: &ResourceRequest, view: &View, pod: &Arc<Object>) -> Result<Option<Write>, Status> {
     let phase = pod.facet.field("status.phase").unwrap_or_default();
     if matches!(phase, "Succeeded" | "Failed" | "Pending") || pod.facet.deleting.is_some() {
         return Ok(None);
     }
-    let budgets = matching_budgets(call, view, pod);
+    let budgets = matching_budgets(request, view, pod);
     let [budget] = &budgets[..] else {
         let many = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
         return if budgets.is_empty() { Ok(None) } else { Err(Status::internal(many)) };
     };
     let mut value = budget.value();
-    let healthy = count_healthy(view, &value, &call.target.namespace);
+    let healthy = count_healthy(view, &value, &request.target.namespace);
     let desired = status_number(&value, "desiredHealthy");
     if !is_ready(pod) {
         let policy = value["spec"]["unhealthyPodEvictionPolicy"].as_str().unwrap_or("IfHealthyBudget");
@@ -148,9 +150,9 @@ fn selector(budget: &Value) -> Option<LabelSelector> {
 }
 
 /// The budgets whose selector matches the pod.
-fn matching_budgets(call: &ResourceRequest, view: &View, pod: &Object) -> Vec<Arc<Object>> {
+fn matching_budgets(request: &ResourceRequest, view: &View, pod: &Object) -> Vec<Arc<Object>> {
     let selects = |budget: &&Arc<Object>| selector(&budget.value()).is_some_and(|labels| labels.matches(&pod.facet));
-    view.list(BUDGETS, Some(&call.target.namespace)).filter(selects).cloned().collect()
+    view.list(BUDGETS, Some(&request.target.namespace)).filter(selects).cloned().collect()
 }
 
 /// Counts the budget's healthy pods in this view.

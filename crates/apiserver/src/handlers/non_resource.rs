@@ -1,17 +1,15 @@
 //! Non-resource URLs: discovery, OpenAPI, version, health, metrics and `/rutter/v1/`.
 use crate::authentication::issuer_discovery;
-use crate::authorization;
-use crate::discovery;
-use crate::discovery::openapi::{self, tagged};
-use crate::encoding::decode;
+use crate::discovery::openapi::{self, with_etag};
 use crate::encoding::negotiation::aggregated;
-use crate::encoding::pretty;
-use crate::handlers::operator::{Answer, Operation};
+use crate::encoding::{decode, pretty};
+use crate::handlers::operator::{Operation, OperationOutput};
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use crate::metrics::page;
 use crate::request::info::Route;
 use crate::request::options::Parameters;
 use crate::state::{ServedKinds, ServerState};
+use crate::{authorization, discovery};
 use api::authorization::AuthorizationAttributes;
 use api::kinds::registry::KindRegistry;
 use api::status::Status;
@@ -25,15 +23,15 @@ use store::view::View;
 /// Prometheus' text format.
 const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
-pub struct Asked<'a> {
-    pub request: &'a Request,
+pub struct NonResourceRequest<'a> {
+    pub http: &'a Request,
     pub user: &'a UserInfo,
     pub path: &'a str,
     pub query: &'a Parameters,
     pub past: Option<Arc<View>>,
 }
 
-fn plain(path: &str) -> &str {
+fn trim_path(path: &str) -> &str {
     let trimmed = path.trim_end_matches('/');
     if trimmed.is_empty() { "/" } else { trimmed }
 }
@@ -42,13 +40,13 @@ fn plain(path: &str) -> &str {
 ///
 /// # Errors
 /// 403.
-pub async fn check(room: &ServerState, user: &UserInfo, method: &Method, path: &str) -> Result<Arc<str>, Status> {
+pub async fn authorize(state: &ServerState, user: &UserInfo, method: &Method, path: &str) -> Result<Arc<str>, Status> {
     let method = method.as_str().to_ascii_lowercase();
     let verb = if matches!(&*method, "get" | "head") { "get" } else { &method };
     authorization::authorize(
-        room,
+        state,
         user,
-        &AuthorizationAttributes { verb, path: plain(path), ..AuthorizationAttributes::default() },
+        &AuthorizationAttributes { verb, path: trim_path(path), ..AuthorizationAttributes::default() },
     )
     .await
 }
@@ -57,44 +55,48 @@ pub async fn check(room: &ServerState, user: &UserInfo, method: &Method, path: &
 ///
 /// # Errors
 /// 404, 405, or the error of an administrative operation.
-pub async fn answer(room: &Arc<ServerState>, route: Route, asked: Asked<'_>) -> Result<Response, Status> {
-    let read = matches!(asked.request.method, Method::GET | Method::HEAD);
-    let path = plain(asked.path);
+pub async fn serve(
+    state: &Arc<ServerState>,
+    route: Route,
+    request: NonResourceRequest<'_>,
+) -> Result<Response, Status> {
+    let read = matches!(request.http.method, Method::GET | Method::HEAD);
+    let path = trim_path(request.path);
     if let Some(verb) = path.strip_prefix("/rutter/v1/") {
-        return operate(room, &asked, verb).await;
+        return serve_operation(state, &request, verb).await;
     }
     if !read {
         return Err(crate::request::resource::not_allowed());
     }
-    let served = room.served(asked.past.as_ref().unwrap_or(&room.member().view()));
+    let served = state.served(request.past.as_ref().unwrap_or(&state.member().view()));
     match route {
         Route::Groups { .. } | Route::Group { .. } | Route::Version { .. } => {
-            Ok(discovered(room, &served, &route, asked.request))
+            Ok(serve_discovery(state, &served, &route, request.http))
         }
         Route::Other(path) => match path.as_str() {
             "/" => Ok(Response::json(200, pretty::text(&root(&served.kinds)))),
             // Kubernetes always indents this response.
             "/version" => Ok(Response::json(200, pretty::text(&version()))),
-            "/openapi/v2" => Ok(openapi::v2(&served, asked.request)),
-            "/openapi/v3" => Ok(openapi::index(&served, asked.request)),
+            "/openapi/v2" => Ok(openapi::v2(&served, request.http)),
+            "/openapi/v3" => Ok(openapi::index(&served, request.http)),
             issuer_discovery::CONFIGURATION => Ok(issuer_discovery::configuration()),
             issuer_discovery::KEYS => {
-                issuer_discovery::key_set(asked.request.header(ACCEPT), room.parts.trust.signer.key())
+                issuer_discovery::key_set(request.http.header(ACCEPT), state.config.authentication.signer.key())
             }
-            "/metrics" => Ok(Response::new(200, METRICS, Content::Whole(page::print(room).into()))),
-            "/healthz" | "/livez" | "/readyz" => Ok(health(room, &path, asked.query).await),
+            "/metrics" => Ok(Response::new(200, METRICS, Content::Whole(page::render(state).into()))),
+            "/healthz" | "/livez" | "/readyz" => Ok(health(state, &path, request.query).await),
             other if other.starts_with("/openapi/v3/") => {
-                let hash = asked.query.get("hash").filter(|_| asked.past.is_none());
-                Ok(openapi::v3(&served, asked.request, &other["/openapi/v3/".len()..], hash))
+                let hash = request.query.get("hash").filter(|_| request.past.is_none());
+                Ok(openapi::v3(&served, request.http, &other["/openapi/v3/".len()..], hash))
             }
-            other if authorization::health(other) => Ok(health(room, other, asked.query).await),
+            other if authorization::is_health_check(other) => Ok(health(state, other, request.query).await),
             _ => Ok(Response::page_not_found()),
         },
         Route::Resource(_) => Err(crate::request::resource::no_resource()),
     }
 }
 
-fn discovered(room: &ServerState, served: &ServedKinds, route: &Route, request: &Request) -> Response {
+fn serve_discovery(state: &ServerState, served: &ServedKinds, route: &Route, request: &Request) -> Response {
     let form = aggregated(request.header(ACCEPT));
     let found = match (route, form) {
         (Route::Groups { core }, Some(version)) => {
@@ -102,9 +104,9 @@ fn discovered(room: &ServerState, served: &ServedKinds, route: &Route, request: 
                 .document(&format!("{version} {core}"), |kinds| Some(discovery::aggregated(kinds, *core, version)));
             let media = format!("application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList");
             let media = HeaderValue::from_str(&media).unwrap_or(JSON);
-            return tagged(request, list, media).with(VARY, "Accept").with(CACHE_CONTROL, "public");
+            return with_etag(request, list, media).with(VARY, "Accept").with(CACHE_CONTROL, "public");
         }
-        (Route::Groups { core: true }, None) => Some(discovery::core_versions(&address(room))),
+        (Route::Groups { core: true }, None) => Some(discovery::core_versions(&address(state))),
         (Route::Groups { core: false }, None) => Some(discovery::groups(&served.kinds)),
         (Route::Group { group }, _) => discovery::group(&served.kinds, group),
         (Route::Version { group, version }, _) => discovery::resources(&served.kinds, group, version),
@@ -114,9 +116,9 @@ fn discovered(room: &ServerState, served: &ServedKinds, route: &Route, request: 
 }
 
 /// This member's client address; empty if it is unknown or has port 0.
-fn address(room: &ServerState) -> String {
-    let (member, members) = (room.member(), room.member().members());
-    let own = members.into_iter().find(|standing| standing.info.id == member.id()).map(|standing| standing.info.api);
+fn address(state: &ServerState) -> String {
+    let (member, members) = (state.member(), state.member().members());
+    let own = members.into_iter().find(|entry| entry.info.id == member.id()).map(|entry| entry.info.api);
     own.filter(|address| !address.ends_with(":0")).unwrap_or_default()
 }
 
@@ -145,49 +147,53 @@ fn version() -> Value {
         "minCompatibilityMajor": "1", "minCompatibilityMinor": "34"})
 }
 
-async fn health(room: &ServerState, path: &str, query: &Parameters) -> Response {
+async fn health(state: &ServerState, path: &str, query: &Parameters) -> Response {
     let mut parts = path.trim_start_matches('/').splitn(2, '/');
     let (probe, only) = (parts.next().unwrap_or_default(), parts.next());
     let excluded: Vec<&str> = query.all("exclude").collect();
     let mut checks = vec![("ping", true), ("log", true)];
     if probe != "livez" {
         // A member is ready if a quorum confirms that it is up to date.
-        let asked = ["consensus", "etcd"].iter().any(|name| !excluded.contains(name));
-        let sure = asked && room.member().linearizable().await.is_ok();
+        let included = ["consensus", "etcd"].iter().any(|name| !excluded.contains(name));
+        let has_quorum = included && state.member().linearizable().await.is_ok();
         // `etcd` is an alias, for tools that request Kubernetes' check by name.
-        checks.extend([("consensus", sure), ("etcd", sure)]);
-        checks.push(("shutdown", !room.stopping()));
+        checks.extend([("consensus", has_quorum), ("etcd", has_quorum)]);
+        checks.push(("shutdown", !state.stopping()));
     }
     checks.retain(|(name, _)| !excluded.contains(name) && only.is_none_or(|only| only == *name));
     if checks.is_empty() && only.is_some() {
         return Response::page_not_found();
     }
-    let well = checks.iter().all(|(_, well)| *well);
+    let healthy = checks.iter().all(|(_, healthy)| *healthy);
     let mut text = String::new();
-    if query.has("verbose") || !well {
-        for (name, well) in checks {
-            text.push_str(&if well { format!("[+]{name} ok\n") } else { format!("[-]{name} failed\n") });
+    if query.has("verbose") || !healthy {
+        for (name, healthy) in checks {
+            text.push_str(&if healthy { format!("[+]{name} ok\n") } else { format!("[-]{name} failed\n") });
         }
-        text.push_str(&format!("{probe} check {}\n", if well { "passed" } else { "failed" }));
+        text.push_str(&format!("{probe} check {}\n", if healthy { "passed" } else { "failed" }));
     } else {
         text.push_str("ok");
     }
-    Response::text(if well { 200 } else { 500 }, text)
+    Response::text(if healthy { 200 } else { 500 }, text)
 }
 
-async fn operate(room: &ServerState, asked: &Asked<'_>, verb: &str) -> Result<Response, Status> {
-    let Some(operator) = &room.parts.operator else { return Ok(Response::page_not_found()) };
-    let query = asked.query.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+async fn serve_operation(
+    state: &ServerState,
+    request: &NonResourceRequest<'_>,
+    verb: &str,
+) -> Result<Response, Status> {
+    let Some(operator) = &state.config.operator else { return Ok(Response::page_not_found()) };
+    let query = request.query.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let operation = Operation {
-        actor: asked.user.name.clone(),
-        agent: asked.request.agent().into(),
+        actor: request.user.name.clone(),
+        agent: request.http.agent().into(),
         verb: verb.to_owned(),
-        change: !matches!(asked.request.method, Method::GET | Method::HEAD),
+        change: !matches!(request.http.method, Method::GET | Method::HEAD),
         query,
-        body: decode::untyped(asked.request)?.unwrap_or_default(),
+        body: decode::untyped(request.http)?.unwrap_or_default(),
     };
     match operator.call(operation).await? {
-        Answer::Value(value) => Ok(Response::value(200, &value)),
-        Answer::Lines(lines) => Ok(Response::new(200, TEXT, Content::Pieces(lines))),
+        OperationOutput::Value(value) => Ok(Response::value(200, &value)),
+        OperationOutput::Lines(lines) => Ok(Response::new(200, TEXT, Content::Chunks(lines))),
     }
 }

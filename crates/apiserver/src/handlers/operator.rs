@@ -22,7 +22,7 @@ pub struct Operation {
     pub body: Value,
 }
 
-pub enum Answer {
+pub enum OperationOutput {
     Value(Value),
     /// A stream of lines, used for the log.
     Lines(BoxStream<'static, Bytes>),
@@ -31,5 +31,5 @@ pub enum Answer {
 pub trait Operator: Send + Sync {
     /// # Errors
     /// 404 for an unknown verb, or the operation's error.
-    fn call(&self, operation: Operation) -> BoxFuture<'static, Result<Answer, Status>>;
+    fn call(&self, operation: Operation) -> BoxFuture<'static, Result<OperationOutput, Status>>;
 }

@@ -2,8 +2,7 @@
 mod access;
 mod rules;
 
-use crate::encoding::decode;
-use crate::encoding::object;
+use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::request::resource::ResourceRequest;
 use api::revision::Millis;
@@ -12,35 +11,35 @@ use serde_json::{Value, json};
 
 /// # Errors
 /// 400 for a body that is not a review, 422 for an invalid spec.
-pub async fn review(call: &ResourceRequest) -> Result<Response, Status> {
-    let decoded = decode::object(call, crate::request::options::FieldValidation::Ignore).await?;
+pub async fn review(request: &ResourceRequest) -> Result<Response, Status> {
+    let decoded = decode::object(request, crate::request::options::FieldValidation::Ignore).await?;
     let mut review = decoded.value;
-    review["status"] = match &*call.kind.kind {
+    review["status"] = match &*request.kind.kind {
         "SelfSubjectAccessReview" | "SubjectAccessReview" | "LocalSubjectAccessReview" => {
-            access::answer(call, &mut review).await?
+            access::evaluate(request, &mut review).await?
         }
-        "SelfSubjectRulesReview" => rules::answer(call, &review["spec"]).await?,
-        "SelfSubjectReview" => json!({"userInfo": call.user.to_value()}),
-        "TokenReview" => token(call, &review["spec"]).await?,
+        "SelfSubjectRulesReview" => rules::evaluate(request, &review["spec"]).await?,
+        "SelfSubjectReview" => json!({"userInfo": request.user.to_value()}),
+        "TokenReview" => review_token(request, &review["spec"]).await?,
         _ => return Err(crate::request::resource::not_allowed()),
     };
     if !review["metadata"].is_object() {
         review["metadata"] = json!({});
     }
     review["metadata"]["creationTimestamp"] =
-        if &*call.kind.kind == "SelfSubjectReview" { Millis(rt::wall()).rfc3339().into() } else { Value::Null };
-    object::answer(call, 201, &review)
+        if &*request.kind.kind == "SelfSubjectReview" { Millis(rt::wall()).rfc3339().into() } else { Value::Null };
+    object::respond_value(request, 201, &review)
 }
 
 /// The status of a TokenReview.
-async fn token(call: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
+async fn review_token(request: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
     let text = spec["token"].as_str().filter(|token| !token.is_empty());
     let text = text.ok_or_else(|| Status::bad_request("token is required for TokenReview in authentication"))?;
     let audiences = spec["audiences"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let audiences: Vec<String> = audiences.map(str::to_owned).collect();
-    Ok(match call.room.chain.known(text, &audiences).await {
-        Ok(Some(known)) => json!({"authenticated": true, "user": known.user.to_value(), "audiences": known.audiences}),
+    Ok(match request.state.authenticators.authenticate(text, &audiences).await {
+        Ok(Some(info)) => json!({"authenticated": true, "user": info.user.to_value(), "audiences": info.audiences}),
         Ok(None) => json!({"user": {}, "error": "invalid bearer token"}),
-        Err(why) => json!({"user": {}, "error": why}),
+        Err(reason) => json!({"user": {}, "error": reason}),
     })
 }

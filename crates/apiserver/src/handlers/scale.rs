@@ -1,7 +1,6 @@
 //! The `/scale` subresource: reads and writes an object's replicas as an autoscaling/v1 Scale.
-use crate::encoding::decode;
-use crate::encoding::negotiation::{Patch, ResponseFormat};
-use crate::encoding::object;
+use crate::encoding::negotiation::{PatchType, ResponseFormat};
+use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::read::consistency;
 use crate::request::options::write_options;
@@ -21,74 +20,74 @@ const MESSAGE: &str = "api.autoscaling.v1.Scale";
 
 /// # Errors
 /// As get, update and patch of the object itself.
-pub async fn scale(call: &ResourceRequest) -> Result<Response, Status> {
-    let (written, warnings) = match call.request.method {
-        Method::GET | Method::HEAD => return get_scale(call).await,
-        Method::PUT => update_scale(call).await?,
-        Method::PATCH => patch_scale(call).await?,
+pub async fn scale(request: &ResourceRequest) -> Result<Response, Status> {
+    let (written, warnings) = match request.http.method {
+        Method::GET | Method::HEAD => return get_scale(request).await,
+        Method::PUT => update_scale(request).await?,
+        Method::PATCH => patch_scale(request).await?,
         _ => return Err(crate::request::resource::not_allowed()),
     };
-    Ok(respond(call.form, 200, &to_scale(call, &written.into_value(call)))?.warn(&warnings))
+    Ok(respond(request.format, 200, &to_scale(request, &written.into_value(request)))?.warn(&warnings))
 }
 
-async fn get_scale(call: &ResourceRequest) -> Result<Response, Status> {
-    let view = match &call.past {
+async fn get_scale(request: &ResourceRequest) -> Result<Response, Status> {
+    let view = match &request.past {
         Some(past) => past.clone(),
-        None => consistency::newest(&call.room).await?,
+        None => consistency::newest(&request.state).await?,
     };
-    let object = view.get_key(&call.key(&call.target.name)).ok_or_else(|| call.not_found())?;
-    let object = object::value(call, object);
-    if let Some(custom) = &call.kind.scale
-        && object.pointer(&paths(call).0).is_none()
+    let object = view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;
+    let object = object::value(request, object);
+    if let Some(custom) = &request.kind.scale
+        && object.pointer(&paths(request).0).is_none()
     {
         let path = &custom.spec_replicas;
         return Err(Status::internal(format!("the spec replicas field {path:?} does not exist")));
     }
-    respond(call.form, 200, &to_scale(call, &object))
+    respond(request.format, 200, &to_scale(request, &object))
 }
 
-async fn update_scale(call: &ResourceRequest) -> Result<(Written, Warnings), Status> {
-    let options = write_options("UpdateOptions", &call.query)?;
-    let decoded = decode::message(&call.request, MESSAGE, options.validation)?;
+async fn update_scale(request: &ResourceRequest) -> Result<(Written, Warnings), Status> {
+    let options = write_options("UpdateOptions", &request.query)?;
+    let decoded = decode::message(&request.http, MESSAGE, options.validation)?;
     let decode::Decoded { value: scale, warnings } =
         decoded.ok_or_else(|| Status::bad_request("a Scale is required"))?;
     if !metadata::text(&scale, "name").is_empty() {
-        metadata::check_name(call, &scale)?;
+        metadata::check_name(request, &scale)?;
     }
     let change = |current: &Object, old: &Value| {
-        metadata::check_preconditions(call, current, &scale)?;
-        Ok((with_replicas(call, old, &scale)?, warnings.clone()))
+        metadata::check_preconditions(request, current, &scale)?;
+        Ok((with_replicas(request, old, &scale)?, warnings.clone()))
     };
-    write::guaranteed_update(call, &options, metadata::has_resource_version(&scale), change).await
+    write::guaranteed_update(request, &options, metadata::has_resource_version(&scale), change).await
 }
 
-async fn patch_scale(call: &ResourceRequest) -> Result<(Written, Warnings), Status> {
-    let patch = patch::read(call).await?;
+async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), Status> {
+    let patch = patch::read(request).await?;
     let (document, options) = (&patch.document, &patch.options);
     let change = |current: &Object, old: &Value| {
         let mut scale = match patch.patch_type {
-            Patch::Json => api::patch::json::apply(&to_scale(call, old), document)?,
+            PatchType::Json => api::patch::json::apply(&to_scale(request, old), document)?,
             // A Scale has no lists, so a strategic merge patch is a merge patch.
-            Patch::Merge | Patch::Strategic => api::patch::merge::apply(&to_scale(call, old), document)?,
-            Patch::Apply => document.clone(),
+            PatchType::Merge | PatchType::Strategic => api::patch::merge::apply(&to_scale(request, old), document)?,
+            PatchType::Apply => document.clone(),
         };
-        metadata::check_preconditions(call, current, &scale)?;
+        metadata::check_preconditions(request, current, &scale)?;
         let unknown = decode::check_message_fields(MESSAGE, &mut scale)?;
-        let warnings = decode::apply_field_validation(&call.kind, options.validation, unknown)?;
-        let new = if patch.patch_type == Patch::Apply {
+        let warnings = decode::apply_field_validation(&request.kind, options.validation, unknown)?;
+        let new = if patch.patch_type == PatchType::Apply {
             // The field manager owns the object's replicas and no other field.
-            managed_fields::apply(call, Some(old), &with_replicas(call, &json!({}), &scale)?, options)?
+            managed_fields::apply(request, Some(old), &with_replicas(request, &json!({}), &scale)?, options)?
         } else {
-            with_replicas(call, old, &scale)?
+            with_replicas(request, old, &scale)?
         };
         Ok((new, warnings))
     };
-    write::guaranteed_update(call, options, patch.is_conditional(), change).await
+    write::guaranteed_update(request, options, patch.is_conditional(), change).await
 }
 
 /// The Scale of an object.
-fn to_scale(call: &ResourceRequest, object: &Value) -> Value {
-    let (spec, status, selector) = paths(call);
+fn to_scale(request: &ResourceRequest, object: &Value) -> Value {
+    let (spec, status, selector) = paths(request);
     let meta = &object["metadata"];
     let mut out = json!({"kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {}, "spec": {}, "status": {}});
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
@@ -113,7 +112,7 @@ fn to_scale(call: &ResourceRequest, object: &Value) -> Value {
 /// Encodes a Scale in the negotiated format.
 fn respond(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, Status> {
     if !matches!(form, ResponseFormat::Table) {
-        return object::answer_in(form, code, scale);
+        return object::respond_value_in(form, code, scale);
     }
     let columns = [("Name", "string"), ("Desired", "integer"), ("Available", "integer"), ("Age", "string")];
     let columns: Vec<Value> = columns
@@ -126,7 +125,7 @@ fn respond(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, S
     let meta = &scale["metadata"];
     let age = cells::since(&meta["creationTimestamp"], Millis(rt::wall()));
     let row = [meta["name"].clone(), count(&scale["spec"]), count(&scale["status"]), age.into()];
-    let rows = [json!({"cells": row, "object": object::partial(scale)})];
+    let rows = [json!({"cells": row, "object": object::partial_metadata(scale)})];
     let table = json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1",
         "metadata": {"resourceVersion": meta["resourceVersion"]}, "columnDefinitions": columns, "rows": rows});
     Ok(Response::value(code, &table))
@@ -137,7 +136,7 @@ fn count(part: &Value) -> Value {
 }
 
 /// The object with the replicas that a Scale asks for.
-fn with_replicas(call: &ResourceRequest, object: &Value, scale: &Value) -> Result<Value, Status> {
+fn with_replicas(request: &ResourceRequest, object: &Value, scale: &Value) -> Result<Value, Status> {
     let mut new = object.clone();
     let requested = scale.get("spec").and_then(|spec| spec.get("replicas"));
     let replicas = match requested {
@@ -149,17 +148,17 @@ fn with_replicas(call: &ResourceRequest, object: &Value, scale: &Value) -> Resul
     if !(0..=i64::from(i32::MAX)).contains(&replicas) {
         let message = format!("Invalid value: {replicas}: must be greater than or equal to 0");
         let cause = Cause { reason: "FieldValueInvalid", message, field: "spec.replicas".into() };
-        let name = &call.target.name;
+        let name = &request.target.name;
         let detail = format!("Scale.{GROUP} {name:?} is invalid: {}: {}", cause.field, cause.message);
         let mut status = Status::new(422, "Invalid", detail).about(GROUP, "Scale", name);
         status.causes = vec![cause];
         return Err(status);
     }
-    let (path, ..) = paths(call);
+    let (path, ..) = paths(request);
     let mut at = &mut new;
     for part in path[1..].split('/') {
         let Some(object) = at.as_object_mut() else {
-            return Err(Status::bad_request(format!("{} has no place for replicas at {path}", call.kind.kind)));
+            return Err(Status::bad_request(format!("{} has no place for replicas at {path}", request.kind.kind)));
         };
         at = object.entry(part).or_insert_with(|| json!({}));
     }
@@ -168,9 +167,9 @@ fn with_replicas(call: &ResourceRequest, object: &Value, scale: &Value) -> Resul
 }
 
 /// JSON pointers to the desired replicas, the current replicas and the selector.
-fn paths(call: &ResourceRequest) -> (String, String, Option<String>) {
+fn paths(request: &ResourceRequest) -> (String, String, Option<String>) {
     let pointer = |path: &str| path.replace('.', "/");
-    match &call.kind.scale {
+    match &request.kind.scale {
         Some(paths) => {
             let selector = paths.label_selector.as_deref().map(pointer);
             (pointer(&paths.spec_replicas), pointer(&paths.status_replicas), selector)

@@ -12,36 +12,36 @@ use serde_json::{Value, json};
 
 /// # Errors
 /// 404 if the account does not exist; 400, 409 or 422 for an invalid request.
-pub async fn request(call: &ResourceRequest) -> Result<Response, Status> {
-    write_options("CreateOptions", &call.query)?;
-    let mut request = decode::untyped(&call.request)?.unwrap_or_else(|| json!({}));
-    identify(&mut request)?;
-    let ResourceRequest { target, room, .. } = call;
-    let wanted = token_request::wanted(&request, &target.namespace, &target.name)?;
-    let view = consistency::for_write(room).await?;
-    crate::admission::node_restriction::token(&call.user, &view, &target.namespace, &target.name, &request)?;
+pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
+    write_options("CreateOptions", &request.query)?;
+    let mut body = decode::untyped(&request.http)?.unwrap_or_else(|| json!({}));
+    check_type_meta(&mut body)?;
+    let ResourceRequest { target, state, .. } = request;
+    let spec = token_request::parse_spec(&body, &target.namespace, &target.name)?;
+    let view = consistency::for_write(state).await?;
+    crate::admission::node_restriction::token(&request.user, &view, &target.namespace, &target.name, &body)?;
     let now = Millis(rt::wall());
-    let seconds = wanted.seconds;
-    let issued = token_request::issue(&view, &room.parts.trust.signer, wanted, now, rt::unique())?;
-    if !request["metadata"].is_object() {
-        request["metadata"] = json!({});
+    let seconds = spec.seconds;
+    let issued = token_request::issue(&view, &state.config.authentication.signer, spec, now, rt::unique())?;
+    if !body["metadata"].is_object() {
+        body["metadata"] = json!({});
     }
-    request["metadata"]["name"] = target.name.as_str().into();
-    request["metadata"]["namespace"] = target.namespace.as_str().into();
-    request["metadata"]["creationTimestamp"] = now.rfc3339().into();
-    let bound = request["spec"]["boundObjectRef"].clone();
-    request["spec"] = json!({"audiences": issued.audiences, "expirationSeconds": seconds, "boundObjectRef": bound});
-    request["status"] = json!({"token": issued.token, "expirationTimestamp": issued.expires.rfc3339()});
-    object::answer(call, 201, &request)
+    body["metadata"]["name"] = target.name.as_str().into();
+    body["metadata"]["namespace"] = target.namespace.as_str().into();
+    body["metadata"]["creationTimestamp"] = now.rfc3339().into();
+    let bound = body["spec"]["boundObjectRef"].clone();
+    body["spec"] = json!({"audiences": issued.audiences, "expirationSeconds": seconds, "boundObjectRef": bound});
+    body["status"] = json!({"token": issued.token, "expirationTimestamp": issued.expires.rfc3339()});
+    object::respond_value(request, 201, &body)
 }
 
-fn identify(request: &mut Value) -> Result<(), Status> {
+fn check_type_meta(body: &mut Value) -> Result<(), Status> {
     for (member, want) in [("apiVersion", "authentication.k8s.io/v1"), ("kind", "TokenRequest")] {
-        match request[member].as_str().unwrap_or_default() {
-            "" => request[member] = want.into(),
+        match body[member].as_str().unwrap_or_default() {
+            "" => body[member] = want.into(),
             have if have == want => {}
             _ => {
-                let named = metadata::text(request, "name").to_owned();
+                let named = metadata::text(body, "name").to_owned();
                 return Err(Status::bad_request(format!(
                     "the object {named:?} is not a TokenRequest in authentication.k8s.io/v1"
                 )));

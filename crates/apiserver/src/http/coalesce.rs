@@ -170,6 +170,6 @@ mod tests {
             stream.write_all(b"a").await.expect("is buffered");
             std::future::pending().await
         });
-        assert_eq!(ended.await.map_err(|why| why.kind()), Err(io::ErrorKind::BrokenPipe));
+        assert_eq!(ended.await.map_err(|error| error.kind()), Err(io::ErrorKind::BrokenPipe));
     }
 }

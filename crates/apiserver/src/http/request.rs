@@ -54,10 +54,10 @@ pub fn agent(header: Option<&HeaderValue>) -> &str {
 }
 
 /// A request body that is not read until this future is polled.
-pub type Arriving<'a> = BoxFuture<'a, Result<Bytes, Status>>;
+pub type PendingBody<'a> = BoxFuture<'a, Result<Bytes, Status>>;
 
 /// A streaming body: watch events, log lines, or the chunks of a long list.
-pub type Pieces = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
+pub type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 
 /// Takes over the connection after an HTTP upgrade.
 pub type Upgrade = Box<dyn FnOnce(Box<dyn Duplex>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
@@ -69,7 +69,7 @@ impl<T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> Duplex for 
 /// The body of a response.
 pub enum Content {
     Whole(Bytes),
-    Pieces(Pieces),
+    Chunks(Chunks),
     Upgrade(Upgrade),
 }
 
@@ -105,7 +105,7 @@ impl Response {
 
     #[must_use]
     pub fn value(code: u16, value: &Value) -> Self {
-        Self::json(code, text_of(value))
+        Self::json(code, json_line(value))
     }
 
     #[must_use]
@@ -133,14 +133,14 @@ impl Response {
     pub fn warn(mut self, warnings: &[String]) -> Self {
         let had: usize = self.headers.get_all(hyper::header::WARNING).iter().map(HeaderValue::len).sum();
         let short = warnings.iter().map(String::len).sum::<usize>() > WARNINGS_BYTES_MAX;
-        let mut room = WARNINGS_BYTES_MAX.saturating_sub(had);
+        let mut remaining = WARNINGS_BYTES_MAX.saturating_sub(had);
         for warning in warnings {
             let mut end = if short { warning.len().min(WARNING_BYTES) } else { warning.len() };
             while !warning.is_char_boundary(end) {
                 end -= 1;
             }
             let warning = &warning[..end];
-            room = match room.checked_sub(warning.len()) {
+            remaining = match remaining.checked_sub(warning.len()) {
                 Some(left) => left,
                 None => break,
             };
@@ -163,7 +163,7 @@ impl From<Status> for Response {
 
 /// Serializes JSON with a trailing newline, as Kubernetes does.
 #[must_use]
-pub fn text_of(value: &Value) -> Bytes {
+pub fn json_line(value: &Value) -> Bytes {
     // A value holds only strings as keys, so this cannot fail.
     let mut text = serde_json::to_vec(value).unwrap_or_default();
     text.push(b'\n');

@@ -9,10 +9,11 @@ use hyper::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEB
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
-use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode};
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 
 /// Size limit of client messages on a send-only stream.
-const HEARD_BYTES_MAX: usize = 64 * 1024;
+const CLIENT_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 /// A client's WebSocket upgrade request.
 pub struct Handshake {
@@ -57,7 +58,7 @@ impl Handshake {
 
     /// The 101 response. `run` then takes over the connection.
     #[must_use]
-    pub fn answer(&self, protocol: &str, run: Upgrade) -> Response {
+    pub fn accept(&self, protocol: &str, run: Upgrade) -> Response {
         let mut response = Response::new(101, TEXT, Content::Upgrade(run));
         response.headers.remove(hyper::header::CONTENT_TYPE);
         let response =
@@ -68,16 +69,17 @@ impl Handshake {
 
 /// Sends `messages` and closes, or stops when the client closes. Client messages are ignored.
 #[must_use]
-pub fn sends(messages: BoxStream<'static, Message>) -> Upgrade {
+pub fn send_only(messages: BoxStream<'static, Message>) -> Upgrade {
     Box::new(move |client: Box<dyn Duplex>| Box::pin(send(client, messages)) as BoxFuture<'static, ()>)
 }
 
 async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, Message>) {
-    let config =
-        WebSocketConfig::default().max_message_size(Some(HEARD_BYTES_MAX)).max_frame_size(Some(HEARD_BYTES_MAX));
+    let config = WebSocketConfig::default()
+        .max_message_size(Some(CLIENT_MESSAGE_BYTES_MAX))
+        .max_frame_size(Some(CLIENT_MESSAGE_BYTES_MAX));
     let socket = WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await;
     let (mut sink, mut stream) = socket.split();
-    let telling = async {
+    let sending = async {
         while let Some(message) = messages.next().await {
             if sink.send(message).await.is_err() {
                 return;
@@ -94,5 +96,5 @@ async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, Message>
             }
         }
     };
-    select(std::pin::pin!(telling), std::pin::pin!(listening)).await;
+    select(std::pin::pin!(sending), std::pin::pin!(listening)).await;
 }

@@ -1,5 +1,5 @@
 //! Renders `/metrics` in the Prometheus text format.
-use super::{BOUNDS, Fixed, Metrics};
+use super::{BOUNDS, LabelHasher, Metrics};
 use crate::state::ServerState;
 use dashmap::DashMap;
 use rt::process::Usage;
@@ -9,19 +9,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// All metrics of this server and its member.
 #[must_use]
-pub fn print(room: &ServerState) -> String {
-    let mut page = Page::default();
-    let metrics = &room.metrics;
+pub fn render(state: &ServerState) -> String {
+    let mut page = MetricsPage::default();
+    let metrics = &state.metrics;
     page.family("apiserver_request_total", "counter", "Requests, by verb, resource and response code.");
     for (labels, value) in sorted(&metrics.requests) {
         page.line("apiserver_request_total", &labels, value);
     }
     page.durations(metrics);
-    let (reads, changes) = room.flight.now();
+    let (reads, changes) = state.in_flight.counts();
     page.family("apiserver_current_inflight_requests", "gauge", "Requests in flight, excluding long-running ones.");
     page.line("apiserver_current_inflight_requests", "request_kind=\"readOnly\"", reads);
     page.line("apiserver_current_inflight_requests", "request_kind=\"mutating\"", changes);
-    let watches = room.open_watches();
+    let watches = state.open_watches();
     page.family("apiserver_longrunning_requests", "gauge", "Open watches, by resource.");
     for (resource, open) in &watches {
         let (resource, group) = resource.split_once('.').unwrap_or((resource, ""));
@@ -39,7 +39,7 @@ pub fn print(room: &ServerState) -> String {
         "Audit events dropped because the queue was full.",
         load(&metrics.audit_lost),
     );
-    let view = room.member().view();
+    let view = state.member().view();
     page.family("apiserver_storage_objects", "gauge", "Stored objects, by resource.");
     page.family("apiserver_resource_objects", "gauge", "Stored objects, by group and resource.");
     for name in view.resources() {
@@ -54,7 +54,7 @@ pub fn print(room: &ServerState) -> String {
         "rutter_leader",
         "gauge",
         "Whether this member is the leader.",
-        u64::from(room.member().leading().is_some()),
+        u64::from(state.member().leading().is_some()),
     );
     if let Some(usage) = rt::process::usage() {
         page.process(&usage);
@@ -66,17 +66,17 @@ fn load(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-fn sorted(counts: &DashMap<String, AtomicU64, Fixed>) -> BTreeMap<String, u64> {
+fn sorted(counts: &DashMap<String, AtomicU64, LabelHasher>) -> BTreeMap<String, u64> {
     counts.iter().map(|entry| (entry.key().clone(), load(entry.value()))).collect()
 }
 
 /// Metric families in order of declaration, each with its text.
 #[derive(Default)]
-struct Page {
+struct MetricsPage {
     families: Vec<(String, String)>,
 }
 
-impl Page {
+impl MetricsPage {
     fn family(&mut self, name: &str, kind: &str, help: &str) {
         self.families.push((name.to_owned(), format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")));
     }

@@ -10,14 +10,18 @@ use store::view::View;
 
 /// # Errors
 /// 503 without a quorum, 504 for a future revision, 410 for one that is no longer retained.
-pub async fn view(room: &ServerState, freshness: ResourceVersionMatch) -> Result<Arc<View>, Status> {
+pub async fn view(state: &ServerState, freshness: ResourceVersionMatch) -> Result<Arc<View>, Status> {
     match freshness {
-        ResourceVersionMatch::Newest => newest(room).await,
-        ResourceVersionMatch::Any => Ok(room.member().view()),
-        ResourceVersionMatch::NotBefore(revision) => not_before(room, revision).await,
+        ResourceVersionMatch::Newest => newest(state).await,
+        ResourceVersionMatch::Any => Ok(state.member().view()),
+        ResourceVersionMatch::NotBefore(revision) => not_before(state, revision).await,
         ResourceVersionMatch::Exactly(revision) => {
-            let view = not_before(room, revision).await?;
-            if view.revision() == revision { Ok(view) } else { at(room, revision).await?.ok_or_else(|| expired(room)) }
+            let view = not_before(state, revision).await?;
+            if view.revision() == revision {
+                Ok(view)
+            } else {
+                at(state, revision).await?.ok_or_else(|| expired(state))
+            }
         }
     }
 }
@@ -26,8 +30,8 @@ pub async fn view(room: &ServerState, freshness: ResourceVersionMatch) -> Result
 ///
 /// # Errors
 /// 503 without a quorum.
-pub async fn newest(room: &ServerState) -> Result<Arc<View>, Status> {
-    room.member().linearizable().await.map_err(|why| Status::unavailable(why.0))
+pub async fn newest(state: &ServerState) -> Result<Arc<View>, Status> {
+    state.member().linearizable().await.map_err(|error| Status::unavailable(error.0))
 }
 
 /// The view on which a write is based. The leader's local view is enough, because the write's conditions detect stale
@@ -35,30 +39,30 @@ pub async fn newest(room: &ServerState) -> Result<Arc<View>, Status> {
 ///
 /// # Errors
 /// 503 without a quorum.
-pub async fn for_write(room: &ServerState) -> Result<Arc<View>, Status> {
-    if room.member().leading().is_some() { Ok(room.member().view()) } else { newest(room).await }
+pub async fn for_write(state: &ServerState) -> Result<Arc<View>, Status> {
+    if state.member().leading().is_some() { Ok(state.member().view()) } else { newest(state).await }
 }
 
 /// The view at `moment`.
 ///
 /// # Errors
 /// 410 outside retention, 400 in the future.
-pub async fn past(room: &ServerState, moment: &Moment) -> Result<Arc<View>, Status> {
+pub async fn past(state: &ServerState, moment: &Moment) -> Result<Arc<View>, Status> {
     let now = Millis(rt::wall());
     let time = match *moment {
         Moment::Revision(revision) => {
             // This member may lag, so catch up first. Do not wait for a revision that does not exist yet.
-            if room.member().view().revision().0 < revision {
-                let newest = newest(room).await?.revision();
+            if state.member().view().revision().0 < revision {
+                let newest = newest(state).await?.revision();
                 if newest.0 < revision {
                     let message = format!("revision {revision} is in the future: the newest is {newest}");
                     return Err(Status::bad_request(message));
                 }
             }
-            let found = at(room, Revision(revision)).await?.filter(|_| revision > 0);
+            let found = at(state, Revision(revision)).await?.filter(|_| revision > 0);
             return match found {
                 Some(found) => Ok(found),
-                None => Err(before_history(room, &format!("revision {revision}")).await),
+                None => Err(before_history(state, &format!("revision {revision}")).await),
             };
         }
         Moment::At(time) => Millis(time),
@@ -67,18 +71,18 @@ pub async fn past(room: &ServerState, moment: &Moment) -> Result<Arc<View>, Stat
     if time > now {
         return Err(Status::bad_request(format!("{} is in the future", time.rfc3339())));
     }
-    let found = room.member().view_at_time(time).await.map_err(|why| Status::unavailable(why.0))?;
+    let found = state.member().view_at_time(time).await.map_err(|error| Status::unavailable(error.0))?;
     // The cluster did not exist before its first write, so an empty view would be misleading.
     match found.filter(|view| view.revision() > Revision(0)) {
         Some(found) => Ok(found),
-        None => Err(before_history(room, &time.rfc3339()).await),
+        None => Err(before_history(state, &time.rfc3339()).await),
     }
 }
 
 /// 410 for a moment before the retained history. The message names the oldest revision.
-async fn before_history(room: &ServerState, moment: &str) -> Status {
-    let first = room.member().oldest().max(Revision(1));
-    let time = at(room, first).await.ok().flatten().map(|view| format!(", written at {}", view.time().rfc3339()));
+async fn before_history(state: &ServerState, moment: &str) -> Status {
+    let first = state.member().oldest().max(Revision(1));
+    let time = at(state, first).await.ok().flatten().map(|view| format!(", written at {}", view.time().rfc3339()));
     let time = time.unwrap_or_default();
     Status::new(
         410,
@@ -91,40 +95,40 @@ async fn before_history(room: &ServerState, moment: &str) -> Status {
 ///
 /// # Errors
 /// 503 if the log cannot be read.
-pub async fn at(room: &ServerState, revision: Revision) -> Result<Option<Arc<View>>, Status> {
-    let present = room.member().view();
+pub async fn at(state: &ServerState, revision: Revision) -> Result<Option<Arc<View>>, Status> {
+    let present = state.member().view();
     if present.revision() == revision {
         return Ok(Some(present));
     }
-    if let Some(page) = room.page(revision) {
+    if let Some(page) = state.page(revision) {
         return Ok(Some(page));
     }
-    room.member().view_at(revision).await.map_err(|why| Status::unavailable(why.0))
+    state.member().view_at(revision).await.map_err(|error| Status::unavailable(error.0))
 }
 
 /// 410 for a revision that is not retained, or that the user may not read.
 #[must_use]
-pub fn expired(room: &ServerState) -> Status {
-    let first = room.member().oldest();
+pub fn expired(state: &ServerState) -> Status {
+    let first = state.member().oldest();
     let message =
         format!("The resourceVersion for the provided list is too old: the oldest retained revision is {first}.");
     Status::new(410, "Expired", message)
 }
 
-async fn not_before(room: &ServerState, revision: Revision) -> Result<Arc<View>, Status> {
-    let view = room.member().view();
+async fn not_before(state: &ServerState, revision: Revision) -> Result<Arc<View>, Status> {
+    let view = state.member().view();
     if view.revision() >= revision {
         return Ok(view);
     }
     // The leader has every acknowledged write, so waiting would not help.
-    let wait = if room.member().leading().is_some() { std::time::Duration::ZERO } else { REVISION_WAIT_MAX };
-    let reached = rt::timeout(wait, room.member().reached(revision)).await;
-    reached.ok_or_else(|| too_large(revision, room.member().view().revision()))
+    let wait = if state.member().leading().is_some() { std::time::Duration::ZERO } else { REVISION_WAIT_MAX };
+    let reached = rt::timeout(wait, state.member().reached(revision)).await;
+    reached.ok_or_else(|| too_large(revision, state.member().view().revision()))
 }
 
 #[must_use]
-pub fn too_large(asked: Revision, current: Revision) -> Status {
-    let message = format!("Timeout: Too large resource version: {asked}, current: {current}");
+pub fn too_large(requested: Revision, current: Revision) -> Status {
+    let message = format!("Timeout: Too large resource version: {requested}, current: {current}");
     let mut status = Status::new(504, "Timeout", message);
     let reason = "ResourceVersionTooLarge";
     status.causes = vec![Cause { reason, message: "Too large resource version".into(), field: String::new() }];

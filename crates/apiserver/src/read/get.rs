@@ -1,5 +1,5 @@
 //! GET of one object.
-use crate::authorization::history::Showing;
+use crate::authorization::history::SecretRedactor;
 use crate::encoding::object;
 use crate::http::request::Response;
 use crate::read::consistency;
@@ -10,16 +10,16 @@ use api::status::Status;
 
 /// # Errors
 /// 404, or as `consistency::view`.
-pub async fn get(call: &ResourceRequest) -> Result<Response, Status> {
-    let freshness = match call.query.get("resourceVersion").map(revision).transpose()? {
+pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
+    let freshness = match request.query.get("resourceVersion").map(revision).transpose()? {
         None => ResourceVersionMatch::Newest,
         Some(Revision(0)) => ResourceVersionMatch::Any,
         Some(revision) => ResourceVersionMatch::NotBefore(revision),
     };
-    let view = match &call.past {
+    let view = match &request.past {
         Some(past) => past.clone(),
-        None => consistency::view(&call.room, freshness).await?,
+        None => consistency::view(&request.state, freshness).await?,
     };
-    let object = view.get_key(&call.key(&call.target.name)).ok_or_else(|| call.not_found())?;
-    object::one(call, 200, &Showing::of(call, &view).object(object)?)
+    let object = view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;
+    object::respond(request, 200, &SecretRedactor::of(request, &view).object(object)?)
 }

@@ -1,9 +1,9 @@
 //! GET of a collection, with pagination. A JSON list concatenates the stored bytes without decoding them.
-use crate::authorization::history::{self, Showing};
+use crate::authorization::history::{self, SecretRedactor};
 use crate::encoding::negotiation::ResponseFormat;
 use crate::encoding::object;
 use crate::http::request::{Content, JSON, Response};
-use crate::limits::{CHUNK_BYTES, CONTINUE_MILLIS_MAX, PROTOBUF_AT_ONCE_BYTES_MAX};
+use crate::limits::{CHUNK_BYTES, CONTINUE_MILLIS_MAX, PROTOBUF_INLINE_BYTES_MAX};
 use crate::read::consistency;
 use crate::read::selection::Selection;
 use crate::request::options::{ListOptions, ResourceVersionMatch};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use store::view::View;
 
 /// One page of a list, and the values for its metadata.
-pub(crate) struct Page {
+pub(crate) struct ListPage {
     view: Arc<View>,
     pub(crate) objects: Vec<Arc<Object>>,
     continuing: Option<String>,
@@ -29,9 +29,9 @@ pub(crate) struct Page {
 
 /// # Errors
 /// As `Selection::new` and `consistency::view`; 410 for an expired continue token.
-pub async fn list(call: &ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
-    let selection = Selection::new(call, options)?;
-    let page = page(call, options, &selection).await?;
+pub async fn list(request: &ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
+    let selection = Selection::new(request, options)?;
+    let page = page(request, options, &selection).await?;
     let mut meta = json!({"resourceVersion": page.view.revision().to_string()});
     if let Some(token) = page.continuing {
         meta["continue"] = token.into();
@@ -39,34 +39,34 @@ pub async fn list(call: &ResourceRequest, options: &ListOptions) -> Result<Respo
     if let Some(remaining) = page.remaining {
         meta["remainingItemCount"] = remaining.into();
     }
-    answered(call, meta, page.objects).await
+    respond(request, meta, page.objects).await
 }
 
 /// Encodes the objects as a list in the requested format.
 ///
 /// # Errors
 /// 400 for an unknown `includeObject`, 500 if encoding fails.
-pub async fn answered(call: &ResourceRequest, meta: Value, objects: Vec<Arc<Object>>) -> Result<Response, Status> {
-    match call.form {
-        ResponseFormat::Json => Ok(joined(call, &meta, objects)),
+pub async fn respond(request: &ResourceRequest, meta: Value, objects: Vec<Arc<Object>>) -> Result<Response, Status> {
+    match request.format {
+        ResponseFormat::Json => Ok(json_list(request, &meta, objects)),
         ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf => {
-            let envelopes = object::ProtobufEncoder::of(call)?;
-            if objects.iter().map(|object| object.bytes.len()).sum::<usize>() <= PROTOBUF_AT_ONCE_BYTES_MAX {
-                return Ok(Response::protobuf(200, envelopes.list(&meta, &objects)?));
+            let encoder = object::ProtobufEncoder::of(request)?;
+            if objects.iter().map(|object| object.bytes.len()).sum::<usize>() <= PROTOBUF_INLINE_BYTES_MAX {
+                return Ok(Response::protobuf(200, encoder.list(&meta, &objects)?));
             }
-            let made = rt::blocking("protobuf", move || envelopes.list(&meta, &objects)).await;
-            let made = made.unwrap_or_else(|_| Err(Status::internal("encoding of the list was interrupted")))?;
-            Ok(Response::protobuf(200, made))
+            let encoded = rt::blocking("protobuf", move || encoder.list(&meta, &objects)).await;
+            let encoded = encoded.unwrap_or_else(|_| Err(Status::internal("encoding of the list was interrupted")))?;
+            Ok(Response::protobuf(200, encoded))
         }
-        ResponseFormat::Table => object::table(call, meta, &objects),
+        ResponseFormat::Table => object::table(request, meta, &objects),
         ResponseFormat::Metadata => {
-            let items: Vec<Value> = objects.iter().map(|object| object::metadata(call, object)).collect();
+            let items: Vec<Value> = objects.iter().map(|object| object::metadata(object)).collect();
             let list = json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": meta, "items": items});
             Ok(Response::value(200, &list))
         }
         ResponseFormat::Yaml => {
-            let items: Vec<Value> = objects.iter().map(|object| object::value(call, object)).collect();
-            let (kind, version) = (&*call.kind.list_kind, call.kind.api_version());
+            let items: Vec<Value> = objects.iter().map(|object| object::value(request, object)).collect();
+            let (kind, version) = (&*request.kind.list_kind, request.kind.api_version());
             object::yaml(200, &json!({"kind": kind, "apiVersion": version, "metadata": meta, "items": items}))
         }
     }
@@ -74,14 +74,14 @@ pub async fn answered(call: &ResourceRequest, meta: Value, objects: Vec<Arc<Obje
 
 /// The selected objects of `view`, ordered by namespace and name.
 pub fn selected<'a>(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     view: &'a View,
     selection: &'a Selection,
     after: Option<(&str, &str)>,
 ) -> Box<dyn Iterator<Item = &'a Arc<Object>> + Send + 'a> {
-    let resource = &*call.kind.resource;
+    let resource = &*request.kind.resource;
     if let (Some(namespace), Some(name), None) =
-        (selection.namespace().or((!call.kind.namespaced).then_some("")), selection.name(), after)
+        (selection.namespace().or((!request.kind.namespaced).then_some("")), selection.name(), after)
     {
         return Box::new(view.get(resource, namespace, name).into_iter().filter(|object| selection.matches(object)));
     }
@@ -93,51 +93,55 @@ pub fn selected<'a>(
 
 /// # Errors
 /// As `list`.
-pub(crate) async fn page(call: &ResourceRequest, options: &ListOptions, selection: &Selection) -> Result<Page, Status> {
-    let token = options.continuing.as_deref().map(Token::parse).transpose()?;
-    let view = match (&call.past, &token) {
+pub(crate) async fn page(
+    request: &ResourceRequest,
+    options: &ListOptions,
+    selection: &Selection,
+) -> Result<ListPage, Status> {
+    let token = options.continuing.as_deref().map(ContinueToken::parse).transpose()?;
+    let view = match (&request.past, &token) {
         (Some(past), _) => past.clone(),
-        (None, Some(token)) => token.view(call).await?,
+        (None, Some(token)) => token.view(request).await?,
         (None, None) => match options.freshness {
             ResourceVersionMatch::Exactly(revision) => {
-                consistency::view(&call.room, ResourceVersionMatch::NotBefore(revision)).await?;
-                history::exact(call, revision).await?.ok_or_else(|| consistency::expired(&call.room))?
+                consistency::view(&request.state, ResourceVersionMatch::NotBefore(revision)).await?;
+                history::exact_view(request, revision).await?.ok_or_else(|| consistency::expired(&request.state))?
             }
-            freshness => consistency::view(&call.room, freshness).await?,
+            freshness => consistency::view(&request.state, freshness).await?,
         },
     };
     let after = token.as_ref().map(|token| (token.namespace.as_str(), token.name.as_str()));
     // With `resourceVersion=0` the limit is ignored, as by kube-apiserver's watch cache.
     let limit = if token.is_none() && options.freshness == ResourceVersionMatch::Any { None } else { options.limit };
-    let showing = Showing::of(call, &view);
+    let redactor = SecretRedactor::of(request, &view);
     let Some(limit) = limit else {
-        let objects = selected(call, &view, selection, after).map(|object| showing.object(object));
+        let objects = selected(request, &view, selection, after).map(|object| redactor.object(object));
         let objects = objects.collect::<Result<_, _>>()?;
-        return Ok(Page { view, objects, continuing: None, remaining: None });
+        return Ok(ListPage { view, objects, continuing: None, remaining: None });
     };
     let mut objects = Vec::with_capacity(limit.min(1_024));
     let mut more = false;
     // The field index is also ordered by namespace and name, so a page may end anywhere.
-    for object in selected(call, &view, selection, after) {
+    for object in selected(request, &view, selection, after) {
         if objects.len() == limit {
             more = true;
             break;
         }
-        objects.push(showing.object(object)?);
+        objects.push(redactor.object(object)?);
     }
-    let mut page = Page { view, objects, continuing: None, remaining: None };
+    let mut page = ListPage { view, objects, continuing: None, remaining: None };
     if let (true, Some(last)) = (more, page.objects.last()) {
-        let before = token.as_ref().map_or(0, |token| token.given);
-        let given = before + page.objects.len();
+        let before = token.as_ref().map_or(0, |token| token.returned);
+        let returned = before + page.objects.len();
         let (namespace, name) = (last.key.namespace.to_string(), last.key.name.to_string());
         let issued =
             token.as_ref().filter(|token| token.revision.is_some()).map_or_else(rt::wall, |token| token.issued);
-        let next = Token { revision: Some(page.view.revision()), namespace, name, issued, given };
+        let next = ContinueToken { revision: Some(page.view.revision()), namespace, name, issued, returned };
         page.continuing = Some(next.text());
-        call.room.keep_page(&page.view);
+        request.state.keep_page(&page.view);
         if selection.is_all() {
-            let whole = page.view.count(&call.kind.resource, selection.namespace());
-            page.remaining = Some(whole.saturating_sub(given)).filter(|remaining| *remaining > 0);
+            let whole = page.view.count(&request.kind.resource, selection.namespace());
+            page.remaining = Some(whole.saturating_sub(returned)).filter(|remaining| *remaining > 0);
         }
     }
     Ok(page)
@@ -145,7 +149,7 @@ pub(crate) async fn page(call: &ResourceRequest, options: &ListOptions, selectio
 
 /// The position and revision of the next page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Token {
+struct ContinueToken {
     /// `None`: continue at the current revision, which makes the list inconsistent.
     revision: Option<Revision>,
     namespace: String,
@@ -153,21 +157,23 @@ struct Token {
     /// When the first page was read, milliseconds since the epoch.
     issued: u64,
     /// How many items came before.
-    given: usize,
+    returned: usize,
 }
 
-impl Token {
+impl ContinueToken {
     fn text(&self) -> String {
         let revision = self.revision.map_or_else(|| json!(-1), |revision| json!(revision.0));
         let start = format!("{}\u{0}{}\u{0}", self.namespace, self.name);
-        let token = json!({"v": "meta.k8s.io/v1", "rv": revision, "start": start, "t": self.issued, "n": self.given});
+        let token =
+            json!({"v": "meta.k8s.io/v1", "rv": revision, "start": start, "t": self.issued, "n": self.returned});
         URL_SAFE_NO_PAD.encode(token.to_string())
     }
 
     fn parse(text: &str) -> Result<Self, Status> {
-        let bad = |why: &str| Status::bad_request(format!("invalid continue token: continue key is not valid: {why}"));
-        let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).map_err(|why| bad(&why.to_string()))?;
-        let token: Value = serde_json::from_slice(&bytes).map_err(|why| bad(&why.to_string()))?;
+        let bad =
+            |error: &str| Status::bad_request(format!("invalid continue token: continue key is not valid: {error}"));
+        let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).map_err(|error| bad(&error.to_string()))?;
+        let token: Value = serde_json::from_slice(&bytes).map_err(|error| bad(&error.to_string()))?;
         let mut start = token["start"].as_str().ok_or_else(|| bad("the start key is missing"))?.split('\u{0}');
         let (namespace, name) = start.next().zip(start.next()).ok_or_else(|| bad("the start key is malformed"))?;
         let number = |member: &str| token[member].as_u64();
@@ -175,17 +181,17 @@ impl Token {
             Some(-1) => None,
             _ => Some(Revision(number("rv").ok_or_else(|| bad("the revision is missing"))?)),
         };
-        let given = number("n").and_then(|n| usize::try_from(n).ok()).unwrap_or(0);
+        let returned = number("n").and_then(|n| usize::try_from(n).ok()).unwrap_or(0);
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
-        Ok(Self { revision, namespace, name, issued: number("t").unwrap_or(0), given })
+        Ok(Self { revision, namespace, name, issued: number("t").unwrap_or(0), returned })
     }
 
     /// Tokens expire long before history does, so that a client that pauses for minutes sees current data.
-    async fn view(&self, call: &ResourceRequest) -> Result<Arc<View>, Status> {
+    async fn view(&self, request: &ResourceRequest) -> Result<Arc<View>, Status> {
         let revision = self.revision.filter(|_| !injected(Bug::PagesFromPresent));
-        let Some(revision) = revision else { return consistency::newest(&call.room).await };
+        let Some(revision) = revision else { return consistency::newest(&request.state).await };
         let fresh = rt::wall().saturating_sub(self.issued) <= CONTINUE_MILLIS_MAX;
-        let view = if fresh { history::exact(call, revision).await? } else { None };
+        let view = if fresh { history::exact_view(request, revision).await? } else { None };
         view.ok_or_else(|| {
             let message = "The provided continue parameter is too old to display a consistent list result. You can start a new list \
                 without the continue parameter, or use the continue token in this response to retrieve the remainder of the results. \
@@ -199,11 +205,11 @@ impl Token {
 }
 
 /// Concatenates the objects' bytes into a JSON list. A large list is streamed in chunks.
-fn joined(call: &ResourceRequest, meta: &Value, objects: Vec<Arc<Object>>) -> Response {
-    let kind = Value::from(&*call.kind.list_kind);
+fn json_list(request: &ResourceRequest, meta: &Value, objects: Vec<Arc<Object>>) -> Response {
+    let kind = Value::from(&*request.kind.list_kind);
     let mut head = format!(
         "{{\"kind\":{kind},\"apiVersion\":{},\"metadata\":{meta},\"items\":[",
-        Value::from(call.kind.api_version())
+        Value::from(request.kind.api_version())
     );
     let size: usize = objects.iter().map(|object| object.bytes.len() + 1).sum();
     if head.len() + size <= CHUNK_BYTES * 4 {
@@ -213,14 +219,14 @@ fn joined(call: &ResourceRequest, meta: &Value, objects: Vec<Arc<Object>>) -> Re
             if number > 0 {
                 whole.push(b',');
             }
-            whole.extend_from_slice(&object::bytes(call, object));
+            whole.extend_from_slice(&object::bytes(request, object));
         }
         whole.extend_from_slice(b"]}\n");
         return Response::json(200, whole);
     }
-    let call = object::VersionEncoder::of(call);
-    let state = (Some(head.into_bytes()), objects.into_iter(), call, true);
-    let pieces = futures::stream::unfold(state, |(buffer, mut objects, version, mut first)| async move {
+    let version = object::VersionEncoder::of(request);
+    let state = (Some(head.into_bytes()), objects.into_iter(), version, true);
+    let chunks = futures::stream::unfold(state, |(buffer, mut objects, version, mut first)| async move {
         let mut buffer = buffer?;
         buffer.reserve(CHUNK_BYTES);
         loop {
@@ -238,7 +244,7 @@ fn joined(call: &ResourceRequest, meta: &Value, objects: Vec<Arc<Object>>) -> Re
             }
         }
     });
-    Response::new(200, JSON, Content::Pieces(Box::pin(pieces)))
+    Response::new(200, JSON, Content::Chunks(Box::pin(chunks)))
 }
 
 #[cfg(test)]
@@ -247,12 +253,18 @@ mod tests {
 
     #[test]
     fn tokens_read_back_and_garbage_does_not() {
-        let token = Token { revision: Some(Revision(7)), namespace: "a".into(), name: "b".into(), issued: 5, given: 2 };
-        assert_eq!(Token::parse(&token.text()), Ok(token.clone()));
-        let open = Token { revision: None, ..token };
-        assert_eq!(Token::parse(&open.text()), Ok(open));
+        let token = ContinueToken {
+            revision: Some(Revision(7)),
+            namespace: "a".into(),
+            name: "b".into(),
+            issued: 5,
+            returned: 2,
+        };
+        assert_eq!(ContinueToken::parse(&token.text()), Ok(token.clone()));
+        let open = ContinueToken { revision: None, ..token };
+        assert_eq!(ContinueToken::parse(&open.text()), Ok(open));
         for bad in ["abc", "", "e30", "!!!", &URL_SAFE_NO_PAD.encode(r#"{"rv":-5,"start":"a"}"#)] {
-            assert_eq!(Token::parse(bad).map_err(|status| status.code), Err(400), "{bad}");
+            assert_eq!(ContinueToken::parse(bad).map_err(|status| status.code), Err(400), "{bad}");
         }
     }
 }

@@ -17,18 +17,18 @@ pub struct Selection {
     name: Option<Arc<str>>,
     labels: LabelSelector,
     fields: FieldSelector,
-    own: Option<Own>,
+    custom: Option<CustomFields>,
     all: bool,
 }
 
 /// Selector terms on fields of a custom kind, evaluated in the requested version.
 #[derive(Clone)]
-struct Own {
+struct CustomFields {
     version: VersionEncoder,
     terms: Vec<Term>,
 }
 
-impl Own {
+impl CustomFields {
     fn matches(&self, object: &Object) -> bool {
         let value = self.version.value(object);
         self.terms.iter().all(|term| {
@@ -46,12 +46,12 @@ impl Own {
 impl Selection {
     /// # Errors
     /// 400 for a selector that cannot be read or names an unknown field.
-    pub fn new(call: &ResourceRequest, options: &ListOptions) -> Result<Self, Status> {
+    pub fn new(request: &ResourceRequest, options: &ListOptions) -> Result<Self, Status> {
         let labels = LabelSelector::parse(&options.labels)?;
-        let named = api::kinds::field_labels(&call.kind);
+        let named = api::kinds::field_labels(&request.kind);
         let mut known: Vec<&str> = named.iter().map(|(path, _)| *path).collect();
-        known.extend(call.kind.selectable.iter().map(|path| &**path));
-        if call.kind.custom() {
+        known.extend(request.kind.selectable.iter().map(|path| &**path));
+        if request.kind.custom() {
             // With a non-empty list, an unknown field gets the message that Kubernetes uses for custom kinds.
             known.push("metadata.name");
         }
@@ -62,17 +62,20 @@ impl Selection {
             }
         }
         let exact = |path: &str| fields.exact(path).map(Arc::from);
-        let namespace = (!call.target.namespace.is_empty()).then(|| Arc::from(call.target.namespace.as_str()));
-        let name =
-            if call.target.name.is_empty() { exact("metadata.name") } else { Some(call.target.name.as_str().into()) };
+        let namespace = (!request.target.namespace.is_empty()).then(|| Arc::from(request.target.namespace.as_str()));
+        let name = if request.target.name.is_empty() {
+            exact("metadata.name")
+        } else {
+            Some(request.target.name.as_str().into())
+        };
         let all = options.labels.trim().is_empty() && options.fields.trim().is_empty() && name.is_none();
         let namespace = namespace.or_else(|| exact("metadata.namespace"));
         let mut terms = Vec::new();
-        if call.kind.custom() {
+        if request.kind.custom() {
             (fields.terms, terms) = fields.terms.into_iter().partition(|term| term.path.starts_with("metadata."));
         }
-        let own = (!terms.is_empty()).then(|| Own { version: VersionEncoder::of(call), terms });
-        Ok(Self { namespace, name, labels, fields, own, all })
+        let custom = (!terms.is_empty()).then(|| CustomFields { version: VersionEncoder::of(request), terms });
+        Ok(Self { namespace, name, labels, fields, custom, all })
     }
 
     /// Whether the whole collection is selected.
@@ -106,7 +109,7 @@ impl Selection {
                 && self.name.as_ref().is_none_or(|name| *name == key.name)
                 && self.labels.matches(&object.facet)
                 && self.fields.matches(key, &object.facet)
-                && self.own.as_ref().is_none_or(|own| own.matches(object)))
+                && self.custom.as_ref().is_none_or(|custom| custom.matches(object)))
     }
 
     /// The part of the selection that the store applies to a watch.

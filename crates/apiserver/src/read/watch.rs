@@ -7,9 +7,9 @@ mod definition;
 pub mod encoded_events;
 mod encoder;
 
-use crate::authorization::history::{self, Showing};
+use crate::authorization::history::{self, SecretRedactor};
 use crate::encoding::negotiation::ResponseFormat;
-use crate::http::request::{Content, JSON, PROTOBUF_WATCH, Pieces, Response};
+use crate::http::request::{Chunks, Content, JSON, PROTOBUF_WATCH, Response};
 use crate::http::websocket::{self, Handshake};
 use crate::limits::{BOOKMARK_BEFORE_END, BOOKMARK_EVERY, CHUNK_BYTES, WATCH_END_MAX, WATCH_SECONDS_MIN};
 use crate::read::consistency;
@@ -23,10 +23,10 @@ use api::revision::{Millis, Revision};
 use api::status::Status;
 use api::watch_event::{EventType, WatchEvent};
 use bytes::Bytes;
-use chunk::Piece;
+use chunk::Chunk;
 use consensus::Watch;
-use definition::Definition;
-use encoder::Writer;
+use definition::DefinitionWatch;
+use encoder::EventEncoder;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -37,61 +37,65 @@ use tokio_tungstenite::tungstenite::Message;
 
 /// # Errors
 /// As `Selection::new` and `consistency::view`. An expired revision is reported as an ERROR event, as in Kubernetes.
-pub async fn watch(call: ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
-    let selection = Selection::new(&call, options)?;
-    let writer = Writer::of(&call)?;
-    let info = WatchInfo { resource: call.kind.resource.clone().into(), user: call.user.name.clone() };
-    let ticket = call.room.enter_watch(info)?;
-    let (initial, from) = start(&call, options, &selection).await?;
-    let (source, namespace) = source(&call, &selection, from).await?;
+pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
+    let selection = Selection::new(&request, options)?;
+    let encoder = EventEncoder::of(&request)?;
+    let info = WatchInfo { resource: request.kind.resource.clone().into(), user: request.user.name.clone() };
+    let guard = request.state.enter_watch(info)?;
+    let (initial, from) = start(&request, options, &selection).await?;
+    let (source, namespace) = source(&request, &selection, from).await?;
     let seconds = options.timeout_seconds.unwrap_or_else(|| WATCH_SECONDS_MIN + rt::random() % WATCH_SECONDS_MIN);
-    let ends = rt::now().after(Duration::from_secs(seconds));
-    let room = call.room.clone();
-    let handshake = Handshake::of(&call.request);
-    let protobuf = matches!(call.form, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
-    let definition = Definition::of(&call);
-    let stream = Stream {
+    let deadline = rt::now().after(Duration::from_secs(seconds));
+    let state = request.state.clone();
+    let handshake = Handshake::of(&request.http);
+    let protobuf = matches!(request.format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
+    let definition = DefinitionWatch::of(&request);
+    let stream = WatchStream {
         initial: initial.into_iter().flatten().collect::<Vec<_>>().into_iter(),
-        marked: options.initial_events == Some(true),
+        initial_bookmark_due: options.initial_events == Some(true),
         from,
         source,
         namespace,
         selection,
-        writer,
+        encoder,
         bookmarks: options.bookmarks,
-        ends,
-        alarms: FuturesUnordered::from_iter([timer(ends, options.bookmarks), stopped(room.clone()), ended(definition)]),
+        deadline,
+        alarms: FuturesUnordered::from_iter([
+            timer(deadline, options.bookmarks),
+            stopped(state.clone()),
+            ended(definition),
+        ]),
         waiting: Vec::new().into_iter(),
         last: None,
-        over: false,
-        room,
-        ticket,
+        finished: false,
+        state,
+        guard,
     };
     // `unfold` moves its state several times per chunk, and a box is cheap to move.
-    let pieces: Pieces = Box::pin(futures::stream::unfold(Box::new(stream), |mut stream| async move {
-        let piece = stream.next().await?;
-        Some((piece, stream))
+    let chunks: Chunks = Box::pin(futures::stream::unfold(Box::new(stream), |mut stream| async move {
+        let chunk = stream.next().await?;
+        Some((chunk, stream))
     }));
     if let Some(handshake) = handshake {
         // Watches define no subprotocol. Echo the client's, as Kubernetes does.
-        let messages = pieces.flat_map(move |piece| futures::stream::iter(messages(piece, protobuf)));
-        return Ok(handshake.answer(handshake.first(), websocket::sends(messages.boxed())));
+        let messages = chunks.flat_map(move |chunk| futures::stream::iter(messages(chunk, protobuf)));
+        return Ok(handshake.accept(handshake.first(), websocket::send_only(messages.boxed())));
     }
-    Ok(Response::new(200, if protobuf { PROTOBUF_WATCH } else { JSON }, Content::Pieces(pieces)))
+    Ok(Response::new(200, if protobuf { PROTOBUF_WATCH } else { JSON }, Content::Chunks(chunks)))
 }
 
 /// Splits a chunk into WebSocket messages: JSON lines as text, protobuf frames without their length prefix.
-fn messages(mut piece: Bytes, protobuf: bool) -> Vec<Message> {
+fn messages(mut chunk: Bytes, protobuf: bool) -> Vec<Message> {
     let mut messages = Vec::new();
-    while !piece.is_empty() {
-        if let (true, Some((length, _))) = (protobuf, piece.split_first_chunk::<4>()) {
+    while !chunk.is_empty() {
+        if let (true, Some((length, _))) = (protobuf, chunk.split_first_chunk::<4>()) {
             let end = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX).saturating_add(4);
-            let frame = piece.split_to(end.min(piece.len()));
+            let frame = chunk.split_to(end.min(chunk.len()));
             messages.push(Message::Binary(frame.slice(4..)));
             continue;
         }
-        let end = piece.iter().position(|byte| *byte == b'\n').map_or(piece.len(), |at| at + 1);
-        let line = piece.split_to(end);
+        let end = chunk.iter().position(|byte| *byte == b'\n').map_or(chunk.len(), |at| at + 1);
+        let line = chunk.split_to(end);
         // JSON is always UTF-8; binary is only a fallback.
         messages.push(match tokio_tungstenite::tungstenite::Utf8Bytes::try_from(line.clone()) {
             Ok(text) => Message::Text(text),
@@ -102,20 +106,20 @@ fn messages(mut piece: Bytes, protobuf: bool) -> Vec<Message> {
 }
 
 /// The source of events after the initial state.
-enum Source {
+enum EventSource {
     Live(Box<Watch>),
     /// The start revision is too old.
-    Gone(RevisionTooOld),
+    Expired(RevisionTooOld),
     /// A watch under `/asof/` has no events after this revision.
     Past(Revision),
 }
 
-impl Source {
+impl EventSource {
     /// As `Watch::next`.
     async fn next(&mut self) -> Result<Batch, RevisionTooOld> {
         match self {
             Self::Live(watch) => watch.next().await,
-            Self::Gone(behind) => Err(*behind),
+            Self::Expired(too_old) => Err(*too_old),
             Self::Past(_) => std::future::pending().await,
         }
     }
@@ -124,7 +128,7 @@ impl Source {
     fn cursor(&self) -> Option<Revision> {
         match self {
             Self::Live(watch) => Some(watch.cursor()),
-            Self::Gone(_) => None,
+            Self::Expired(_) => None,
             Self::Past(revision) => Some(*revision),
         }
     }
@@ -133,79 +137,79 @@ impl Source {
 /// The events after `from`. Also returns the namespace's creation time if the user may not see an earlier namespace of
 /// that name.
 async fn source(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     selection: &Selection,
     from: Revision,
-) -> Result<(Source, Option<Millis>), Status> {
-    if call.past.is_some() {
-        return Ok((Source::Past(from), None));
+) -> Result<(EventSource, Option<Millis>), Status> {
+    if request.past.is_some() {
+        return Ok((EventSource::Past(from), None));
     }
-    let reach = history::reach(call, from).await?;
-    if from < reach.oldest {
-        return Ok((Source::Gone(RevisionTooOld { oldest: reach.oldest }), None));
+    let bounds = history::watch_bounds(request, from).await?;
+    if from < bounds.oldest {
+        return Ok((EventSource::Expired(RevisionTooOld { oldest: bounds.oldest }), None));
     }
-    let watch = call.room.member().watch(selection.interest(&call.kind.resource), from);
-    Ok((watch.map_or_else(Source::Gone, |watch| Source::Live(Box::new(watch))), reach.namespace))
+    let watch = request.state.member().watch(selection.interest(&request.kind.resource), from);
+    Ok((watch.map_or_else(EventSource::Expired, |watch| EventSource::Live(Box::new(watch))), bounds.namespace))
 }
 
 /// The initial state to send, if any, and the revision after which events follow.
 async fn start(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     options: &ListOptions,
     selection: &Selection,
 ) -> Result<(Option<Vec<Arc<Object>>>, Revision), Status> {
-    let view = match (&call.past, options.freshness) {
+    let view = match (&request.past, options.freshness) {
         (Some(past), ResourceVersionMatch::NotBefore(revision)) if revision > past.revision() => {
             return Err(consistency::too_large(revision, past.revision()));
         }
         (Some(past), _) => past.clone(),
-        (None, freshness) => consistency::view(&call.room, freshness).await?,
+        (None, freshness) => consistency::view(&request.state, freshness).await?,
     };
     match (options.freshness, options.initial_events) {
         (ResourceVersionMatch::NotBefore(revision), None | Some(false)) => return Ok((None, revision)),
         (_, Some(false)) => return Ok((None, view.revision())),
         _ => {}
     }
-    let showing = Showing::of(call, &view);
-    let objects = selected(call, &view, selection, None).map(|object| showing.object(object));
+    let redactor = SecretRedactor::of(request, &view);
+    let objects = selected(request, &view, selection, None).map(|object| redactor.object(object));
     Ok((Some(objects.collect::<Result<_, _>>()?), view.revision()))
 }
 
 /// When an idle watch wakes next: at its timeout, or for a bookmark. Bookmarks are sent every minute and shortly before
 /// the timeout, so that the client can resume there.
-fn next_look(ends: rt::Instant, bookmarks: bool) -> rt::Instant {
-    let left = ends.since(rt::now());
+fn next_wake(deadline: rt::Instant, bookmarks: bool) -> rt::Instant {
+    let left = deadline.since(rt::now());
     if !bookmarks || left <= BOOKMARK_BEFORE_END {
-        return ends;
+        return deadline;
     }
     rt::now().after(BOOKMARK_EVERY.min(left.saturating_sub(BOOKMARK_BEFORE_END)))
 }
 
-struct Stream {
+struct WatchStream {
     initial: std::vec::IntoIter<Arc<Object>>,
     /// The bookmark that ends the initial events has yet to be sent.
-    marked: bool,
+    initial_bookmark_due: bool,
     from: Revision,
-    source: Source,
+    source: EventSource,
     /// Creation time of the namespace. Older objects belong to an earlier namespace of that name, which the user may
     /// not see.
     namespace: Option<Millis>,
     selection: Selection,
-    writer: Writer,
+    encoder: EventEncoder,
     bookmarks: bool,
-    ends: rt::Instant,
+    deadline: rt::Instant,
     /// Wake-ups other than events. In this set they are polled only when they fire, not after every event.
-    alarms: FuturesUnordered<BoxFuture<'static, Woken>>,
+    alarms: FuturesUnordered<BoxFuture<'static, WakeReason>>,
     waiting: std::vec::IntoIter<Arc<WatchEvent>>,
     /// The revision at which the kind's definition changed. Events up to it are still sent.
     last: Option<Revision>,
-    over: bool,
-    room: Arc<ServerState>,
+    finished: bool,
+    state: Arc<ServerState>,
     #[expect(dead_code, reason = "held until the stream is dropped")]
-    ticket: WatchGuard,
+    guard: WatchGuard,
 }
 
-enum Woken {
+enum WakeReason {
     Batch(Result<Batch, RevisionTooOld>),
     /// The kind's definition was changed or deleted at this revision.
     Ended(Revision),
@@ -213,51 +217,51 @@ enum Woken {
     Stopped,
 }
 
-impl Stream {
+impl WatchStream {
     async fn next(&mut self) -> Option<Bytes> {
-        if self.over {
+        if self.finished {
             return None;
         }
-        let mut piece = Piece::default();
+        let mut chunk = Chunk::default();
         for object in self.initial.by_ref() {
-            self.writer.object(piece.buffer(), "ADDED", &object);
-            if piece.len() >= CHUNK_BYTES {
-                return Some(piece.bytes());
+            self.encoder.object(chunk.buffer(), "ADDED", &object);
+            if chunk.len() >= CHUNK_BYTES {
+                return Some(chunk.bytes());
             }
         }
-        if std::mem::take(&mut self.marked) {
-            self.writer.bookmark(piece.buffer(), self.from, true);
+        if std::mem::take(&mut self.initial_bookmark_due) {
+            self.encoder.bookmark(chunk.buffer(), self.from, true);
         }
-        if !piece.is_empty() {
-            return Some(piece.bytes());
+        if !chunk.is_empty() {
+            return Some(chunk.bytes());
         }
         loop {
-            self.drain(&mut piece);
-            if !piece.is_empty() {
-                return Some(piece.bytes());
+            self.drain(&mut chunk);
+            if !chunk.is_empty() {
+                return Some(chunk.bytes());
             }
             if let Some(last) = self.last {
                 self.waiting = Box::pin(self.rest(last)).await?.into_iter();
                 continue;
             }
             match self.wake().await {
-                Woken::Stopped => {
+                WakeReason::Stopped => {
                     // A last bookmark lets the client resume on another member.
-                    self.over = true;
-                    return self.bookmark(piece);
+                    self.finished = true;
+                    return self.bookmark(chunk);
                 }
-                Woken::Ended(revision) => self.last = Some(revision),
-                Woken::Batch(Ok(batch)) => self.waiting = batch.events.into_iter(),
-                Woken::Batch(Err(behind)) => {
-                    self.over = true;
-                    self.writer.error(piece.buffer(), &gone(behind));
-                    return Some(piece.bytes());
+                WakeReason::Ended(revision) => self.last = Some(revision),
+                WakeReason::Batch(Ok(batch)) => self.waiting = batch.events.into_iter(),
+                WakeReason::Batch(Err(too_old)) => {
+                    self.finished = true;
+                    self.encoder.error(chunk.buffer(), &expired(too_old));
+                    return Some(chunk.bytes());
                 }
-                Woken::Timer if rt::now() >= self.ends => return None,
-                Woken::Timer => {
-                    self.alarms.push(timer(self.ends, self.bookmarks));
+                WakeReason::Timer if rt::now() >= self.deadline => return None,
+                WakeReason::Timer => {
+                    self.alarms.push(timer(self.deadline, self.bookmarks));
                     if self.bookmarks && self.source.cursor().is_some() {
-                        return self.bookmark(piece);
+                        return self.bookmark(chunk);
                     }
                 }
             }
@@ -265,45 +269,45 @@ impl Stream {
     }
 
     /// Appends a bookmark; `None` if the client does not allow bookmarks.
-    fn bookmark(&self, mut piece: Piece) -> Option<Bytes> {
+    fn bookmark(&self, mut chunk: Chunk) -> Option<Bytes> {
         let cursor = self.source.cursor().filter(|_| self.bookmarks)?;
-        self.writer.bookmark(piece.buffer(), cursor, false);
-        Some(piece.bytes())
+        self.encoder.bookmark(chunk.buffer(), cursor, false);
+        Some(chunk.bytes())
     }
 
     /// Writes waiting events, up to one chunk.
-    fn drain(&mut self, piece: &mut Piece) {
+    fn drain(&mut self, chunk: &mut Chunk) {
         let before = self.waiting.len();
-        self.write_waiting(piece);
+        self.write_waiting(chunk);
         let written = u64::try_from(before - self.waiting.len()).unwrap_or_default();
-        self.room.metrics.watched(written);
+        self.state.metrics.count_watch_events(written);
     }
 
-    fn write_waiting(&mut self, piece: &mut Piece) {
+    fn write_waiting(&mut self, chunk: &mut Chunk) {
         for event in self.waiting.by_ref() {
             if self.namespace.is_some_and(|created| event.object.created < created) {
                 // Make the client relist, so that it sees only the current namespace.
-                self.over = true;
-                return self.writer.error(piece.buffer(), &gone(RevisionTooOld { oldest: event.revision }));
+                self.finished = true;
+                return self.encoder.error(chunk.buffer(), &expired(RevisionTooOld { oldest: event.revision }));
             }
             let now = self.selection.matches(&event.object);
             let before = || event.before.as_deref().filter(|before| self.selection.matches(before));
             match event.act {
-                EventType::Added if now => piece.add(self.writer.event("ADDED", &event.object)),
-                EventType::Deleted if now => piece.add(self.writer.event("DELETED", &event.object)),
+                EventType::Added if now => chunk.add(self.encoder.event("ADDED", &event.object)),
+                EventType::Deleted if now => chunk.add(self.encoder.event("DELETED", &event.object)),
                 EventType::Modified if now && (self.selection.is_all() || before().is_some()) => {
-                    piece.add(self.writer.event("MODIFIED", &event.object));
+                    chunk.add(self.encoder.event("MODIFIED", &event.object));
                 }
-                EventType::Modified if now => piece.add(self.writer.event("ADDED", &event.object)),
+                EventType::Modified if now => chunk.add(self.encoder.event("ADDED", &event.object)),
                 // The object no longer matches: send its previous state as DELETED at this revision.
                 EventType::Modified => {
                     if let Some(before) = before() {
-                        piece.add(self.writer.event("DELETED", &before.at(event.revision)));
+                        chunk.add(self.encoder.event("DELETED", &before.at(event.revision)));
                     }
                 }
                 EventType::Added | EventType::Deleted => {}
             }
-            if piece.len() >= CHUNK_BYTES {
+            if chunk.len() >= CHUNK_BYTES {
                 return;
             }
         }
@@ -311,7 +315,7 @@ impl Stream {
 
     /// The next events up to `last`; `None` if there are no more.
     async fn rest(&mut self, last: Revision) -> Option<Vec<Arc<WatchEvent>>> {
-        let Source::Live(watch) = &mut self.source else { return None };
+        let EventSource::Live(watch) = &mut self.source else { return None };
         let batch = if watch.in_memory() {
             watch.next().now_or_never()?
         } else {
@@ -321,31 +325,31 @@ impl Stream {
         (!events.is_empty()).then_some(events)
     }
 
-    async fn wake(&mut self) -> Woken {
+    async fn wake(&mut self) -> WakeReason {
         match select(std::pin::pin!(self.source.next()), self.alarms.next()).await {
-            Either::Left((batch, _)) => Woken::Batch(batch),
-            Either::Right((alarm, _)) => alarm.unwrap_or(Woken::Stopped),
+            Either::Left((batch, _)) => WakeReason::Batch(batch),
+            Either::Right((alarm, _)) => alarm.unwrap_or(WakeReason::Stopped),
         }
     }
 }
 
-fn timer(ends: rt::Instant, bookmarks: bool) -> BoxFuture<'static, Woken> {
-    rt::sleep_until(next_look(ends, bookmarks)).map(|()| Woken::Timer).boxed()
+fn timer(deadline: rt::Instant, bookmarks: bool) -> BoxFuture<'static, WakeReason> {
+    rt::sleep_until(next_wake(deadline, bookmarks)).map(|()| WakeReason::Timer).boxed()
 }
 
-fn stopped(room: Arc<ServerState>) -> BoxFuture<'static, Woken> {
-    async move { room.stopped().map(|()| Woken::Stopped).await }.boxed()
+fn stopped(state: Arc<ServerState>) -> BoxFuture<'static, WakeReason> {
+    async move { state.stopped().map(|()| WakeReason::Stopped).await }.boxed()
 }
 
-fn ended(mut definition: Definition) -> BoxFuture<'static, Woken> {
-    async move { Woken::Ended(definition.end().await) }.boxed()
+fn ended(mut definition: DefinitionWatch) -> BoxFuture<'static, WakeReason> {
+    async move { WakeReason::Ended(definition.end().await) }.boxed()
 }
 
 /// 410 for a revision that is not retained, or that the user may not read.
-fn gone(behind: RevisionTooOld) -> Status {
+fn expired(too_old: RevisionTooOld) -> Status {
     Status::new(
         410,
         "Expired",
-        format!("too old resource version: the oldest that can be watched from is {}", behind.oldest),
+        format!("too old resource version: the oldest that can be watched from is {}", too_old.oldest),
     )
 }

@@ -25,7 +25,7 @@ pub struct RequestOrigin {
     /// The rule that allowed the request.
     pub rule: Arc<str>,
     /// The authenticated user, if the request uses impersonation.
-    pub stand_in: Option<Box<str>>,
+    pub impersonator: Option<Box<str>>,
 }
 
 impl RequestOrigin {
@@ -36,7 +36,7 @@ impl RequestOrigin {
         if let Some(from) = self.from {
             note["from"] = from.to_string().into();
         }
-        if let Some(by) = &self.stand_in {
+        if let Some(by) = &self.impersonator {
             note["by"] = (&**by).into();
         }
         note.to_string().into()
@@ -56,11 +56,11 @@ pub struct RequestContext {
     pub began: rt::Instant,
     /// The authenticated user; `None` before authentication.
     pub user: Option<UserInfo>,
-    pub acts_as: Option<UserInfo>,
+    pub impersonated: Option<UserInfo>,
     pub verb: &'static str,
     pub target: Option<Arc<RequestInfo>>,
     /// The target's kind is served, so its names may be used as metric labels.
-    pub known: bool,
+    pub kind_served: bool,
     pub rule: Option<Arc<str>>,
     pub dry_run: bool,
 }
@@ -68,9 +68,9 @@ pub struct RequestContext {
 impl RequestContext {
     #[must_use]
     pub fn new(request: &Request) -> Self {
-        let brought = request.header(AUDIT_ID).filter(|id| !id.is_empty() && id.len() <= AUDIT_ID_BYTES_MAX);
+        let supplied = request.header(AUDIT_ID).filter(|id| !id.is_empty() && id.len() <= AUDIT_ID_BYTES_MAX);
         Self {
-            audit_id: brought.map_or_else(|| api::object::Uid(rt::unique()).to_string().into(), Into::into),
+            audit_id: supplied.map_or_else(|| api::object::Uid(rt::unique()).to_string().into(), Into::into),
             uri: request.uri.clone(),
             agent: request.headers.get(USER_AGENT).cloned(),
             from: request.from,
@@ -79,10 +79,10 @@ impl RequestContext {
             received: rt::wall(),
             began: rt::now(),
             user: None,
-            acts_as: None,
+            impersonated: None,
             verb: if request.method == hyper::Method::GET { "get" } else { "post" },
             target: None,
-            known: false,
+            kind_served: false,
             rule: None,
             dry_run: request.uri.query().is_some_and(|query| query.contains("dryRun=")),
         }
@@ -102,7 +102,7 @@ impl RequestContext {
     /// The user whose permissions apply.
     #[must_use]
     pub fn actor(&self) -> Option<&UserInfo> {
-        self.acts_as.as_ref().or(self.user.as_ref())
+        self.impersonated.as_ref().or(self.user.as_ref())
     }
 
     #[must_use]
@@ -110,13 +110,13 @@ impl RequestContext {
         RequestOrigin {
             audit_id: self.audit_id.clone(),
             from: self.from,
-            rule: self.allowed(),
-            stand_in: self.acts_as.as_ref().and(self.user.as_ref()).map(|user| user.name.clone()),
+            rule: self.describe_rule(),
+            impersonator: self.impersonated.as_ref().and(self.user.as_ref()).map(|user| user.name.clone()),
         }
     }
 
     /// Describes the authorizing rule, including the authorizers that give no reason.
-    fn allowed(&self) -> Arc<str> {
+    fn describe_rule(&self) -> Arc<str> {
         match (&self.rule, self.actor()) {
             (Some(rule), _) if !rule.is_empty() => rule.clone(),
             (Some(_), Some(user)) if user.in_group(MASTERS) => "a member of system:masters".into(),

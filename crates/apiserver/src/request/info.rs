@@ -98,10 +98,10 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
 
 /// Splits the raw `path` of `target` after the subresource, without decoding it.
 #[must_use]
-pub fn cut<'a>(path: &'a str, target: &RequestInfo) -> (&'a str, &'a str) {
+pub fn split_after_subresource<'a>(path: &'a str, target: &RequestInfo) -> (&'a str, &'a str) {
     let version = if target.group.is_empty() { 2 } else { 3 };
-    let place = usize::from(target.watch_prefix) + if target.namespace.is_empty() { 0 } else { 2 };
-    let slashes = version + place + 3;
+    let scope = usize::from(target.watch_prefix) + if target.namespace.is_empty() { 0 } else { 2 };
+    let slashes = version + scope + 3;
     path.split_at(path.match_indices('/').nth(slashes).map_or(path.len(), |(at, _)| at))
 }
 
@@ -109,7 +109,7 @@ pub fn cut<'a>(path: &'a str, target: &RequestInfo) -> (&'a str, &'a str) {
 ///
 /// # Errors
 /// The text of the moment, if it is invalid.
-pub fn as_of(path: &str) -> Result<(Option<Moment>, &str), String> {
+pub fn split_as_of(path: &str) -> Result<(Option<Moment>, &str), String> {
     let Some(rest) = path.strip_prefix("/asof/") else { return Ok((None, path)) };
     let (first, path) = match rest.split_once('/') {
         Some((first, tail)) => (first, &rest[rest.len() - tail.len() - 1..]),
@@ -120,7 +120,7 @@ pub fn as_of(path: &str) -> Result<(Option<Moment>, &str), String> {
 }
 
 #[must_use]
-pub fn no_moment(text: &str) -> Status {
+pub fn invalid_moment(text: &str) -> Status {
     let example = "/asof/1200, /asof/2026-11-22T09:00:00Z or /asof/-15m";
     Status::bad_request(format!("invalid moment {text:?}; use a revision, an RFC 3339 time or an age: {example}"))
 }
@@ -146,11 +146,11 @@ pub fn unescape(text: &str, query: bool) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// The Kubernetes verb of a request; empty for an unknown method.
+/// The Kubernetes verb of a request; empty for an unknown method. `?watch=1` also works on a single object.
 #[must_use]
 pub fn verb(method: &Method, target: &RequestInfo, watch: bool) -> &'static str {
     match *method {
-        Method::GET | Method::HEAD if watch || target.watch_prefix => "watch",
+        Method::GET | Method::HEAD if target.watch_prefix || (watch && target.subresource.is_empty()) => "watch",
         Method::GET | Method::HEAD if target.name.is_empty() => "list",
         Method::GET | Method::HEAD => "get",
         Method::POST => "create",
@@ -207,18 +207,18 @@ mod tests {
             ("/api/v1/namespaces/a/services/b/proxy", ""),
         ] {
             let Some(Route::Resource(target)) = parse(path) else { panic!("{path}") };
-            assert_eq!(cut(path, &target), (path.strip_suffix(follows).expect("its end"), follows));
+            assert_eq!(split_after_subresource(path, &target), (path.strip_suffix(follows).expect("its end"), follows));
         }
     }
 
     #[test]
     fn moments() {
-        assert_eq!(as_of("/asof/12/api"), Ok((Some(Moment::Revision(12)), "/api")));
-        assert_eq!(as_of("/asof/-1h30m/api/v1"), Ok((Some(Moment::Ago(5_400_000)), "/api/v1")));
-        assert_eq!(as_of("/asof/1970-01-01T00:00:01Z"), Ok((Some(Moment::At(1_000)), "/")));
-        assert_eq!(as_of("/api"), Ok((None, "/api")));
+        assert_eq!(split_as_of("/asof/12/api"), Ok((Some(Moment::Revision(12)), "/api")));
+        assert_eq!(split_as_of("/asof/-1h30m/api/v1"), Ok((Some(Moment::Ago(5_400_000)), "/api/v1")));
+        assert_eq!(split_as_of("/asof/1970-01-01T00:00:01Z"), Ok((Some(Moment::At(1_000)), "/")));
+        assert_eq!(split_as_of("/api"), Ok((None, "/api")));
         for bad in ["/asof//api", "/asof/-/api", "/asof/yesterday/api", "/asof/-99999999999999999d/x"] {
-            assert!(as_of(bad).is_err(), "{bad}");
+            assert!(split_as_of(bad).is_err(), "{bad}");
         }
     }
 
@@ -226,7 +226,7 @@ mod tests {
         #[test]
         fn no_path_panics(path in "[/a-z%0-9.]{0,60}") {
             let _ = parse(&path);
-            let _ = as_of(&path);
+            let _ = split_as_of(&path);
         }
     }
 }

@@ -60,16 +60,16 @@ impl Parameters {
     /// # Errors
     /// 400 with the message of Go's `strconv`.
     pub fn signed(&self, name: &str) -> Result<Option<i64>, Status> {
-        self.all(name).next().map(whole).transpose()
+        self.all(name).next().map(parse_integer).transpose()
     }
 }
 
-fn whole(text: &str) -> Result<i64, Status> {
+fn parse_integer(text: &str) -> Result<i64, Status> {
     text.parse().map_err(|error: std::num::ParseIntError| {
         use std::num::IntErrorKind::{NegOverflow, PosOverflow};
-        let far = matches!(error.kind(), PosOverflow | NegOverflow);
-        let why = if far { "value out of range" } else { "invalid syntax" };
-        Status::bad_request(format!("strconv.ParseInt: parsing {text:?}: {why}"))
+        let overflow = matches!(error.kind(), PosOverflow | NegOverflow);
+        let reason = if overflow { "value out of range" } else { "invalid syntax" };
+        Status::bad_request(format!("strconv.ParseInt: parsing {text:?}: {reason}"))
     })
 }
 
@@ -122,15 +122,15 @@ pub fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptions, Sta
 }
 
 fn dry_run<'a>(kind: &str, values: impl Iterator<Item = &'a str>) -> Result<bool, Status> {
-    let mut asked = false;
+    let mut requested = false;
     for value in values.filter(|value| !value.is_empty()) {
         if value != "All" {
             let message = format!("Unsupported value: []string{{{value:?}}}: supported values: \"All\"");
             return Err(invalid(kind, "dryRun", "FieldValueNotSupported", &message));
         }
-        asked = true;
+        requested = true;
     }
-    Ok(asked)
+    Ok(requested)
 }
 
 /// What happens to the dependents of a deleted object.
@@ -166,15 +166,16 @@ pub fn delete_options(query: &Parameters, body: Option<&Value>) -> Result<Delete
     }
     let (grace, policy, orphan) = match body {
         None => {
-            let grace = query.get("gracePeriodSeconds").map(whole);
+            let grace = query.get("gracePeriodSeconds").map(parse_integer);
             let orphan = query.has("orphanDependents").then(|| query.flag("orphanDependents"));
             (grace.transpose()?, query.get("propagationPolicy").map(str::to_owned), orphan)
         }
         Some(body) => {
             let number = |value: &Value| {
                 value.as_i64().ok_or_else(|| {
-                    let why = format!("gracePeriodSeconds: Invalid value: {value}: must be a whole number of seconds");
-                    Status::bad_request(why)
+                    let reason =
+                        format!("gracePeriodSeconds: Invalid value: {value}: must be a whole number of seconds");
+                    Status::bad_request(reason)
                 })
             };
             let grace = body.get("gracePeriodSeconds").filter(|value| !value.is_null()).map(number).transpose()?;
@@ -239,7 +240,8 @@ pub struct ListOptions {
 /// 400 or 422 with Kubernetes' message.
 pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOptions, Status> {
     const KIND: &str = "ListOptions";
-    let forbid = |field: &str, why: String| invalid(KIND, field, "FieldValueForbidden", &format!("Forbidden: {why}"));
+    let forbid =
+        |field: &str, reason: String| invalid(KIND, field, "FieldValueForbidden", &format!("Forbidden: {reason}"));
     // A negative limit means no limit.
     let limit = query.signed("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
     let watch = watch_prefix || query.flag("watch");
@@ -252,18 +254,18 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
         return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
     }
     if continuing.is_some() && matching.is_some() {
-        let why = "resourceVersionMatch is forbidden when continue is provided";
-        return Err(forbid("resourceVersionMatch", why.into()));
+        let reason = "resourceVersionMatch is forbidden when continue is provided";
+        return Err(forbid("resourceVersionMatch", reason.into()));
     }
     if watch {
         match (initial_events, matching) {
             (None, Some(_)) => {
-                let why = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided";
-                return Err(forbid("resourceVersionMatch", why.into()));
+                let reason = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided";
+                return Err(forbid("resourceVersionMatch", reason.into()));
             }
             (Some(_), None) => {
-                let why = "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan";
-                return Err(forbid("resourceVersionMatch", why.into()));
+                let reason = "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan";
+                return Err(forbid("resourceVersionMatch", reason.into()));
             }
             (Some(_), Some(other)) if other != "NotOlderThan" => {
                 let message = format!("Unsupported value: {other:?}: supported values: \"NotOlderThan\"");
@@ -274,13 +276,13 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
     } else if initial_events.is_some() {
         return Err(forbid("sendInitialEvents", "sendInitialEvents is forbidden for list".into()));
     } else if matching.is_some() && version.is_none() {
-        let why = "resourceVersionMatch is forbidden unless resourceVersion is provided";
-        return Err(forbid("resourceVersionMatch", why.into()));
+        let reason = "resourceVersionMatch is forbidden unless resourceVersion is provided";
+        return Err(forbid("resourceVersionMatch", reason.into()));
     }
     let freshness = match (matching, revision) {
         (Some("Exact"), Some(Revision(0))) => {
-            let why = "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"";
-            return Err(forbid("resourceVersionMatch", why.into()));
+            let reason = "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"";
+            return Err(forbid("resourceVersionMatch", reason.into()));
         }
         (Some("Exact"), Some(revision)) => ResourceVersionMatch::Exactly(revision),
         (Some("NotOlderThan") | None, _) if revision.is_none() => ResourceVersionMatch::Newest,
@@ -318,8 +320,8 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
 /// 500 if it is not a decimal number.
 pub fn revision(text: &str) -> Result<Revision, Status> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let why = if digits { "value out of range" } else { "invalid syntax" };
-    let message = format!("resourceVersion: Invalid value: {text:?}: strconv.ParseUint: parsing {text:?}: {why}");
+    let reason = if digits { "value out of range" } else { "invalid syntax" };
+    let message = format!("resourceVersion: Invalid value: {text:?}: strconv.ParseUint: parsing {text:?}: {reason}");
     // Kubernetes also reports this as a server error.
     text.parse().map(Revision).map_err(|_| Status::new(500, "", message))
 }
@@ -375,8 +377,8 @@ mod tests {
             ("a=%zz", 400),
         ];
         assert_eq!(list("limit=-1").map(|options| options.limit), Ok(None));
-        let told = list("limit=x").map_err(|status| status.message.clone()).err();
-        assert_eq!(told.as_deref(), Some("strconv.ParseInt: parsing \"x\": invalid syntax"));
+        let message = list("limit=x").map_err(|status| status.message.clone()).err();
+        assert_eq!(message.as_deref(), Some("strconv.ParseInt: parsing \"x\": invalid syntax"));
         for (query, code) in refused {
             assert_eq!(list(query).map_err(|status| status.code).err(), Some(code), "{query}");
         }

@@ -13,13 +13,13 @@ use std::sync::Arc;
 use store::view::View;
 
 pub struct ResourceRequest {
-    pub room: Arc<ServerState>,
-    pub request: Request,
+    pub state: Arc<ServerState>,
+    pub http: Request,
     pub user: UserInfo,
     pub target: Arc<RequestInfo>,
     pub kind: Arc<Kind>,
     pub query: Parameters,
-    pub form: ResponseFormat,
+    pub format: ResponseFormat,
     /// The view selected by `/asof/`. Such a request is read-only.
     pub past: Option<Arc<View>>,
     /// Recorded in the log with each write.
@@ -35,16 +35,16 @@ impl ResourceRequest {
 
     #[must_use]
     pub fn agent(&self) -> &str {
-        self.request.agent()
+        self.http.agent()
     }
 
     /// The field manager: the given name, or else the product name in the user agent.
     #[must_use]
-    pub fn manager<'a>(&'a self, asked: &'a str) -> &'a str {
-        match (asked, self.agent().split('/').next()) {
+    pub fn manager<'a>(&'a self, requested: &'a str) -> &'a str {
+        match (requested, self.agent().split('/').next()) {
             ("", Some(agent)) if !agent.is_empty() => agent,
             ("", _) => "unknown",
-            (asked, _) => asked,
+            (requested, _) => requested,
         }
     }
 
@@ -54,8 +54,8 @@ impl ResourceRequest {
     }
 
     #[must_use]
-    pub fn conflict(&self, why: &str) -> Status {
-        Status::conflict(&self.kind.group, &self.kind.plural, &self.target.name, why)
+    pub fn conflict(&self, reason: &str) -> Status {
+        Status::conflict(&self.kind.group, &self.kind.plural, &self.target.name, reason)
     }
 }
 

@@ -1,17 +1,17 @@
 //! Parses and validates exec and attach requests. `exec_websocket` and `exec_spdy` carry the streams.
 use super::pod_target::{container, pod};
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::What;
+use crate::streams::nodes::StreamKind;
 use api::object::Object;
 use api::status::Status;
 use serde_json::Value;
 use std::sync::Arc;
 
 /// A validated exec or attach request.
-pub(super) struct Asked {
+pub(super) struct ExecRequest {
     pub(super) object: Arc<Object>,
     pub(super) pod: Value,
-    pub(super) what: What,
+    pub(super) what: StreamKind,
     pub(super) stdin: bool,
     pub(super) stdout: bool,
     pub(super) stderr: bool,
@@ -20,9 +20,9 @@ pub(super) struct Asked {
 
 /// # Errors
 /// 404 if the pod does not exist, 400 for invalid options or a completed pod.
-pub(super) async fn asked(call: &ResourceRequest) -> Result<Asked, Status> {
-    let (object, pod) = pod(call).await?;
-    let query = &call.query;
+pub(super) async fn parse(request: &ResourceRequest) -> Result<ExecRequest, Status> {
+    let (object, pod) = pod(request).await?;
+    let query = &request.query;
     if matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
         let phase = pod["status"]["phase"].as_str().unwrap_or_default();
         return Err(Status::bad_request(format!(
@@ -35,15 +35,15 @@ pub(super) async fn asked(call: &ResourceRequest) -> Result<Asked, Status> {
     if !stdin && !stdout && !stderr {
         return Err(Status::bad_request("you must specify at least 1 of stdin, stdout, stderr"));
     }
-    let container = container(call, &pod)?;
-    let what = if call.target.subresource == "exec" {
+    let container = container(request, &pod)?;
+    let what = if request.target.subresource == "exec" {
         let command: Vec<String> = query.all("command").map(str::to_owned).collect();
         if command.is_empty() {
             return Err(Status::bad_request("you must specify at least one command for the container"));
         }
-        What::Exec { container, command, stdin, tty }
+        StreamKind::Exec { container, command, stdin, tty }
     } else {
-        What::Attach { container, stdin, tty }
+        StreamKind::Attach { container, stdin, tty }
     };
-    Ok(Asked { object, pod, what, stdin, stdout, stderr, tty })
+    Ok(ExecRequest { object, pod, what, stdin, stdout, stderr, tty })
 }

@@ -1,11 +1,11 @@
 //! Exec and attach over WebSocket (KEP-4006 and the older channel protocols): translates between channels and node
 //! frames.
-use super::exec::Asked;
+use super::exec::ExecRequest;
 use super::node_frames::{
-    END, ERROR, Frames, MESSAGE_BYTES_MAX, RESIZE, STDERR, STDIN, STDOUT, Said, last_words, tell,
+    END, ERROR, MESSAGE_BYTES_MAX, NodeFrame, NodeFrameReader, RESIZE, STDERR, STDIN, STDOUT, exit_payload, send_frame,
 };
 use super::pod_target::open;
-use super::websocket_message::Coding;
+use super::websocket_message::ChannelEncoding;
 use crate::http::request::{Duplex, Response};
 use crate::http::websocket::Handshake;
 use crate::request::resource::ResourceRequest;
@@ -16,7 +16,8 @@ use futures::{SinkExt as _, StreamExt as _};
 use serde_json::Value;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode};
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 
 /// Lets the client close stdin. Always chosen if offered.
 const NEWEST: &str = "v5.channel.k8s.io";
@@ -26,55 +27,59 @@ const PROTOCOLS: [&str; 6] =
 
 /// # Errors
 /// 403 if the client offers no supported subprotocol.
-pub(super) async fn channels(call: &ResourceRequest, asked: Asked, handshake: &Handshake) -> Result<Response, Status> {
+pub(super) async fn upgrade(
+    request: &ResourceRequest,
+    exec: ExecRequest,
+    handshake: &Handshake,
+) -> Result<Response, Status> {
     let protocol = if handshake.offers(NEWEST) { NEWEST } else { handshake.choose(&PROTOCOLS)? };
-    let speech = Speech {
-        coding: Coding::of(protocol),
+    let options = ChannelOptions {
+        encoding: ChannelEncoding::of(protocol),
         json: protocol.starts_with('v'),
-        ends: protocol == NEWEST,
-        stdin: asked.stdin,
-        stdout: asked.stdout,
-        stderr: asked.stderr,
+        can_close_stdin: protocol == NEWEST,
+        stdin: exec.stdin,
+        stdout: exec.stdout,
+        stderr: exec.stderr,
     };
     // Report a node's error on the error channel. After a failed handshake the client would fall back to another
     // protocol and show that error instead.
-    let node = open(call, &asked.object, &asked.pod, asked.what).await;
-    let room = call.room.clone();
+    let node = open(request, &exec.object, &exec.pod, exec.what).await;
+    let state = request.state.clone();
     let run = Box::new(move |client: Box<dyn Duplex>| {
         let pumping = async move {
-            let served = std::pin::pin!(serve(client, node, &speech));
-            select(served, std::pin::pin!(room.stopped())).await;
+            let served = std::pin::pin!(serve(client, node, &options));
+            select(served, std::pin::pin!(state.stopped())).await;
         };
         Box::pin(pumping) as BoxFuture<'static, ()>
     });
-    Ok(handshake.answer(protocol, run))
+    Ok(handshake.accept(protocol, run))
 }
 
 /// The features of the negotiated protocol, and the requested channels.
-struct Speech {
-    coding: Coding,
+struct ChannelOptions {
+    encoding: ChannelEncoding,
     /// The exit status is sent as a JSON Status.
     json: bool,
     /// The client can close stdin.
-    ends: bool,
+    can_close_stdin: bool,
     stdin: bool,
     stdout: bool,
     stderr: bool,
 }
 
-impl Speech {
+impl ChannelOptions {
     /// Whether client data on `channel` is forwarded to the node.
-    fn hears(&self, channel: u8) -> bool {
+    fn accepts_input(&self, channel: u8) -> bool {
         match channel {
             STDIN => self.stdin,
             RESIZE => true,
-            END => self.ends,
+            END => self.can_close_stdin,
             _ => false,
         }
     }
 
     /// Whether the client requested this output channel.
-    fn shows(&self, channel: u8) -> bool {
+    fn wants_output(&self, channel: u8) -> bool {
         match channel {
             STDOUT => self.stdout,
             STDERR => self.stderr,
@@ -83,7 +88,7 @@ impl Speech {
     }
 
     /// The channel for the initial empty message, which signals that the stream is ready.
-    fn greeting(&self) -> u8 {
+    fn ready_channel(&self) -> u8 {
         match (self.stdout, self.stderr) {
             (true, _) => STDOUT,
             (false, true) => STDERR,
@@ -92,30 +97,30 @@ impl Speech {
     }
 }
 
-type Sink = SplitSink<WebSocketStream<Box<dyn Duplex>>, Message>;
+type ClientSink = SplitSink<WebSocketStream<Box<dyn Duplex>>, Message>;
 
-async fn serve(client: Box<dyn Duplex>, node: Result<Box<dyn Duplex>, Status>, speech: &Speech) {
+async fn serve(client: Box<dyn Duplex>, node: Result<Box<dyn Duplex>, Status>, options: &ChannelOptions) {
     let config =
         WebSocketConfig::default().max_message_size(Some(MESSAGE_BYTES_MAX)).max_frame_size(Some(MESSAGE_BYTES_MAX));
     let socket = WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await;
     match node {
-        Ok(node) => pump(socket, node, speech).await,
-        Err(status) => farewell(&mut socket.split().0, speech, &status.to_value()).await,
+        Ok(node) => relay(socket, node, options).await,
+        Err(status) => close_with_status(&mut socket.split().0, options, &status.to_value()).await,
     }
 }
 
 /// Sends the exit status and closes the socket. Ignores errors, as the client may have disconnected.
-async fn farewell(client: &mut Sink, speech: &Speech, status: &Value) {
-    let words = last_words(status, speech.json);
-    if !words.is_empty() {
-        let _ = client.send(speech.coding.message(ERROR, &words)).await;
+async fn close_with_status(client: &mut ClientSink, options: &ChannelOptions, status: &Value) {
+    let payload = exit_payload(status, options.json);
+    if !payload.is_empty() {
+        let _ = client.send(options.encoding.message(ERROR, &payload)).await;
     }
     let frame = CloseFrame { code: CloseCode::Normal, reason: "".into() };
     let _ = client.send(Message::Close(Some(frame))).await;
     let _ = client.close().await;
 }
 
-async fn pump(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, speech: &Speech) {
+async fn relay(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, options: &ChannelOptions) {
     let (mut to_client, mut from_client) = socket.split();
     let (from_node, mut to_node) = tokio::io::split(node);
     let inward = async {
@@ -123,8 +128,8 @@ async fn pump(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, s
             if message.is_close() {
                 break;
             }
-            let Some((channel, bytes)) = speech.coding.read(message) else { continue };
-            if speech.hears(channel) && tell(&mut to_node, channel, &bytes).await.is_err() {
+            let Some((channel, bytes)) = options.encoding.read(message) else { continue };
+            if options.accepts_input(channel) && send_frame(&mut to_node, channel, &bytes).await.is_err() {
                 break;
             }
         }
@@ -132,22 +137,22 @@ async fn pump(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, s
         let _ = tokio::io::AsyncWriteExt::shutdown(&mut to_node).await;
     };
     let outward = async {
-        if to_client.send(speech.coding.message(speech.greeting(), &[])).await.is_err() {
+        if to_client.send(options.encoding.message(options.ready_channel(), &[])).await.is_err() {
             return;
         }
-        let mut frames = Frames::new(from_node);
+        let mut frames = NodeFrameReader::new(from_node);
         let status = loop {
             match frames.next().await {
-                Said::Output { channel, bytes } if speech.shows(channel) => {
-                    if to_client.send(speech.coding.message(channel, &bytes)).await.is_err() {
+                NodeFrame::Output { channel, bytes } if options.wants_output(channel) => {
+                    if to_client.send(options.encoding.message(channel, &bytes)).await.is_err() {
                         return;
                     }
                 }
-                Said::Output { .. } => {}
-                Said::End(status) => break status,
+                NodeFrame::Output { .. } => {}
+                NodeFrame::End(status) => break status,
             }
         };
-        farewell(&mut to_client, speech, &status).await;
+        close_with_status(&mut to_client, options, &status).await;
     };
     let (inward, outward) = (std::pin::pin!(inward), std::pin::pin!(outward));
     // The session ends when the command exits. If the client's input ends first, keep sending output.

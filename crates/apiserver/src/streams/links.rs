@@ -1,6 +1,6 @@
 //! Rewrites the links in proxied HTML pages and redirects so that they stay under the proxy path (apimachinery's
 //! `util/proxy`). Only start tags are parsed; all other bytes pass through.
-use crate::limits::{GZIP_PIECE_BYTES, TAG_BYTES_MAX};
+use crate::limits::{GZIP_CHUNK_BYTES, TAG_BYTES_MAX};
 use bytes::Bytes;
 use flate2::write::GzDecoder;
 use futures::StreamExt as _;
@@ -27,22 +27,22 @@ const LINKS: [&str; 15] = [
     "usemap",
 ];
 /// Raw text elements and their end tags.
-const TEXTS: [(&str, &str); 4] =
+const RAW_TEXT_ELEMENTS: [(&str, &str); 4] =
     [("script", "</script"), ("style", "</style"), ("textarea", "</textarea"), ("title", "</title")];
 const COMMENT: &str = "<!--";
 
 /// The location of a proxied pod as the client sees it.
 #[derive(Clone, Debug)]
-pub(super) struct Base {
+pub(super) struct ProxyBase {
     /// The proxy path: `/api/v1/namespaces/default/pods/p/proxy`.
     pub path: String,
     /// Host names that the pod may use in links to itself.
     pub hosts: Vec<String>,
 }
 
-impl Base {
+impl ProxyBase {
     /// Moves `link` under the proxy path. `None` if it is relative, external, or already there.
-    pub fn lead(&self, link: &str) -> Option<String> {
+    pub fn rewrite(&self, link: &str) -> Option<String> {
         let whole = link.split_once("//").filter(|(scheme, _)| matches!(*scheme, "" | "http:" | "https:"));
         let path = match whole {
             Some((_, rest)) => {
@@ -62,57 +62,62 @@ impl Base {
 }
 
 /// Rewrites the links of a streamed page. With `gzip` the input is compressed; the output never is.
-pub(super) fn page(base: Base, gzip: bool, pieces: impl Stream<Item = Bytes>) -> impl Stream<Item = Bytes> {
+pub(super) fn rewrite_page(
+    base: ProxyBase,
+    gzip: bool,
+    chunks: impl Stream<Item = Bytes>,
+) -> impl Stream<Item = Bytes> {
     let decoder = gzip.then(|| GzDecoder::new(Vec::new()));
-    let mut page = Page { base, decoder, held: Vec::new(), until: None };
+    let mut page = PageRewriter { base, decoder, pending: Vec::new(), until: None };
     // Use small steps: gzip data can expand a thousandfold.
-    let small = |piece: Bytes| {
+    let small = |chunk: Bytes| {
         let ends =
-            (0..piece.len()).step_by(GZIP_PIECE_BYTES).map(|from| from..piece.len().min(from + GZIP_PIECE_BYTES));
-        stream::iter(ends.map(|range| piece.slice(range)).collect::<Vec<_>>())
+            (0..chunk.len()).step_by(GZIP_CHUNK_BYTES).map(|from| from..chunk.len().min(from + GZIP_CHUNK_BYTES));
+        stream::iter(ends.map(|range| chunk.slice(range)).collect::<Vec<_>>())
     };
-    let pieces = pieces.flat_map(small).map(Some).chain(stream::iter([None]));
-    let read = pieces.map(move |piece| Bytes::from(page.read(piece.as_deref())));
-    read.filter(|piece| std::future::ready(!piece.is_empty()))
+    let chunks = chunks.flat_map(small).map(Some).chain(stream::iter([None]));
+    let read = chunks.map(move |chunk| Bytes::from(page.read(chunk.as_deref())));
+    read.filter(|chunk| std::future::ready(!chunk.is_empty()))
 }
 
 /// Parser state that is carried from one chunk to the next.
-struct Page {
-    base: Base,
+struct PageRewriter {
+    base: ProxyBase,
     decoder: Option<GzDecoder<Vec<u8>>>,
     /// An incomplete tag from the previous chunk.
-    held: Vec<u8>,
+    pending: Vec<u8>,
     /// The terminator of the current comment or raw text element.
     until: Option<&'static str>,
 }
 
-impl Page {
+impl PageRewriter {
     /// Consumes a chunk (`None` at the end of the page) and returns the output that is ready.
-    fn read(&mut self, piece: Option<&[u8]>) -> Vec<u8> {
+    fn read(&mut self, chunk: Option<&[u8]>) -> Vec<u8> {
         match &mut self.decoder {
             Some(decoder) => {
-                let unpacked = match piece {
-                    Some(piece) => decoder.write_all(piece),
+                let unpacked = match chunk {
+                    Some(chunk) => decoder.write_all(chunk),
                     None => decoder.try_finish(),
                 };
-                if let Err(why) = unpacked {
-                    tracing::debug!(%why, "invalid gzip data in a proxied page; dropping the rest");
+                if let Err(error) = unpacked {
+                    tracing::debug!(%error, "invalid gzip data in a proxied page; dropping the rest");
                 }
-                self.held.append(decoder.get_mut());
+                self.pending.append(decoder.get_mut());
             }
-            None => self.held.extend_from_slice(piece.unwrap_or_default()),
+            None => self.pending.extend_from_slice(chunk.unwrap_or_default()),
         }
-        let held = std::mem::take(&mut self.held);
-        let (mut out, mut at) = (Vec::with_capacity(held.len()), 0);
-        while let Some(read) = held.get(at..).filter(|rest| !rest.is_empty()).and_then(|rest| self.part(rest, &mut out))
+        let pending = std::mem::take(&mut self.pending);
+        let (mut out, mut at) = (Vec::with_capacity(pending.len()), 0);
+        while let Some(read) =
+            pending.get(at..).filter(|rest| !rest.is_empty()).and_then(|rest| self.part(rest, &mut out))
         {
             at += read;
         }
-        let rest = &held[at..];
-        if piece.is_none() || rest.len() > TAG_BYTES_MAX {
+        let rest = &pending[at..];
+        if chunk.is_none() || rest.len() > TAG_BYTES_MAX {
             out.extend_from_slice(rest);
         } else {
-            self.held = rest.to_vec();
+            self.pending = rest.to_vec();
         }
         out
     }
@@ -162,15 +167,15 @@ impl Page {
         for (name, value) in attributes {
             let links = LINKS.iter().any(|link| text[name.clone()].eq_ignore_ascii_case(link.as_bytes()));
             let link = str::from_utf8(&text[value.clone()]).ok().filter(|_| links);
-            if let Some(led) = link.and_then(|link| self.base.lead(link.trim())) {
+            if let Some(rewritten) = link.and_then(|link| self.base.rewrite(link.trim())) {
                 out.extend_from_slice(&text[passed..value.start]);
-                out.extend_from_slice(led.as_bytes());
+                out.extend_from_slice(rewritten.as_bytes());
                 passed = value.end;
             }
         }
         out.extend_from_slice(&text[passed..end]);
         let name = text[1..end].split(|byte| !byte.is_ascii_alphanumeric()).next().unwrap_or_default();
-        let plain = TEXTS.iter().find(|(element, _)| name.eq_ignore_ascii_case(element.as_bytes()));
+        let plain = RAW_TEXT_ELEMENTS.iter().find(|(element, _)| name.eq_ignore_ascii_case(element.as_bytes()));
         self.until = plain.map(|(_, end)| *end);
         Some(end)
     }
@@ -211,8 +216,8 @@ mod tests {
     use super::*;
     use futures::FutureExt as _;
 
-    fn base() -> Base {
-        Base { path: "/p/proxy".into(), hosts: vec!["pod:80".into(), "api:6443".into()] }
+    fn base() -> ProxyBase {
+        ProxyBase { path: "/p/proxy".into(), hosts: vec!["pod:80".into(), "api:6443".into()] }
     }
 
     #[test]
@@ -232,23 +237,23 @@ mod tests {
             ("mailto://pod:80/", None),
         ];
         for (link, want) in table {
-            assert_eq!(base().lead(link).as_deref(), want, "{link}");
+            assert_eq!(base().rewrite(link).as_deref(), want, "{link}");
         }
     }
 
     const PAGE: &str = "<!DOCTYPE html><title></a href='/t'></title><A class=x HREF=\"/a\">1 < 2</a><a href='b'><img alt='>' src=/i.png>\
         <!-- <a href=\"/c\"> --><script src='/s.js'>if (a<b) x='<a href=\"/d\">'</SCRIPT><a title=\"/t\" href = '/e' >ü</a><a href=\"/f";
-    const LED: &str = "<!DOCTYPE html><title></a href='/t'></title><A class=x HREF=\"/p/proxy/a\">1 < 2</a><a href='b'><img alt='>' src=/p/proxy/i.png>\
+    const REWRITTEN: &str = "<!DOCTYPE html><title></a href='/t'></title><A class=x HREF=\"/p/proxy/a\">1 < 2</a><a href='b'><img alt='>' src=/p/proxy/i.png>\
         <!-- <a href=\"/c\"> --><script src='/p/proxy/s.js'>if (a<b) x='<a href=\"/d\">'</SCRIPT><a title=\"/t\" href = '/p/proxy/e' >ü</a><a href=\"/f";
 
     /// Rewrites a page that arrives in chunks of `size` bytes.
-    fn led(bytes: &[u8], gzip: bool, size: usize) -> String {
-        let pieces: Vec<Bytes> = bytes.chunks(size).map(Bytes::copy_from_slice).collect();
-        let led = page(base(), gzip, stream::iter(pieces))
+    fn rewritten(bytes: &[u8], gzip: bool, size: usize) -> String {
+        let chunks: Vec<Bytes> = bytes.chunks(size).map(Bytes::copy_from_slice).collect();
+        let rewritten = rewrite_page(base(), gzip, stream::iter(chunks))
             .collect::<Vec<_>>()
             .now_or_never()
             .expect("the stream is always ready");
-        String::from_utf8(led.concat()).expect("text")
+        String::from_utf8(rewritten.concat()).expect("text")
     }
 
     #[test]
@@ -257,20 +262,20 @@ mod tests {
         compressed.write_all(PAGE.as_bytes()).expect("written");
         let compressed = compressed.finish().expect("compressed");
         for size in [1, 2, 7, 64, 10_000] {
-            assert_eq!(led(PAGE.as_bytes(), false, size), LED, "{size} bytes at a time");
-            assert_eq!(led(&compressed, true, size), LED, "{size} compressed bytes at a time");
+            assert_eq!(rewritten(PAGE.as_bytes(), false, size), REWRITTEN, "{size} bytes at a time");
+            assert_eq!(rewritten(&compressed, true, size), REWRITTEN, "{size} compressed bytes at a time");
         }
         let endless = format!("<a {}", "x ".repeat(TAG_BYTES_MAX));
-        assert_eq!(led(endless.as_bytes(), false, 4_096), endless);
+        assert_eq!(rewritten(endless.as_bytes(), false, 4_096), endless);
     }
 
     proptest::proptest! {
         #[test]
         fn no_page_is_lost(text in "[<>/!a=\"' -]{0,40}", size in 1..9_usize) {
-            let nowhere = Base { path: String::new(), hosts: Vec::new() };
-            let pieces: Vec<Bytes> = text.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
-            let led = page(nowhere, false, stream::iter(pieces)).collect::<Vec<_>>().now_or_never().expect("the stream is always ready");
-            proptest::prop_assert_eq!(led.concat(), text.as_bytes());
+            let nowhere = ProxyBase { path: String::new(), hosts: Vec::new() };
+            let chunks: Vec<Bytes> = text.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
+            let rewritten = rewrite_page(nowhere, false, stream::iter(chunks)).collect::<Vec<_>>().now_or_never().expect("the stream is always ready");
+            proptest::prop_assert_eq!(rewritten.concat(), text.as_bytes());
         }
     }
 }

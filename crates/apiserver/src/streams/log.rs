@@ -5,7 +5,7 @@ use crate::http::websocket::{self, Handshake};
 use crate::limits::CHUNK_BYTES;
 use crate::request::options::invalid;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::What;
+use crate::streams::nodes::StreamKind;
 use api::format::base64;
 use api::revision::Millis;
 use api::status::Status;
@@ -22,9 +22,9 @@ const PROTOCOLS: [&str; 3] = ["", "binary.k8s.io", BASE64];
 
 /// # Errors
 /// 400, 403 for an unsupported subprotocol, 404, 422 for invalid options, or the node's error.
-pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
-    let (object, value) = pod(call).await?;
-    let query = &call.query;
+pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
+    let (object, value) = pod(request).await?;
+    let query = &request.query;
     let since_time = query.get("sinceTime").map(|text| {
         let message = format!("Invalid value: {text:?}: must be an RFC 3339 time");
         Millis::parse(text).ok_or_else(|| invalid("PodLogOptions", "sinceTime", "FieldValueInvalid", &message))
@@ -51,8 +51,8 @@ pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
         // Kubernetes' message when PodLogsQuerySplitStreams is off.
         return Err(invalid("PodLogOptions", "stream", "FieldValueForbidden", "Forbidden: may not be specified"));
     }
-    let container = container(call, &value)?;
-    let what = What::Logs {
+    let container = container(request, &value)?;
+    let what = StreamKind::Logs {
         container: container.clone(),
         follow: query.flag("follow"),
         previous: query.flag("previous"),
@@ -66,16 +66,17 @@ pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
         // An unscheduled pod has no log.
         return Ok(Response::new(204, TEXT, Content::Whole(Bytes::new())));
     }
-    let handshake = Handshake::of(&call.request);
+    let handshake = Handshake::of(&request.http);
     let protocol = handshake.as_ref().map(|handshake| handshake.choose(&PROTOCOLS)).transpose()?;
-    let stream = open(call, &object, &value, what).await.map_err(|refused| waits(refused, &value, &container))?;
-    let room = call.room.clone();
-    let pieces = futures::stream::unfold(stream, move |mut stream| {
-        let room = room.clone();
+    let stream =
+        open(request, &object, &value, what).await.map_err(|error| with_waiting_reason(error, &value, &container))?;
+    let state = request.state.clone();
+    let chunks = futures::stream::unfold(stream, move |mut stream| {
+        let state = state.clone();
         async move {
             let mut buffer = BytesMut::with_capacity(CHUNK_BYTES / 8);
             let read = std::pin::pin!(stream.read_buf(&mut buffer));
-            match select(read, std::pin::pin!(room.stopped())).await {
+            match select(read, std::pin::pin!(state.stopped())).await {
                 // A broken stream ends the response in the same way as a container exit.
                 Either::Left((Ok(0) | Err(_), _)) | Either::Right(_) => return None,
                 Either::Left((Ok(_), _)) => {}
@@ -84,7 +85,7 @@ pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
         }
     });
     let (Some(handshake), Some(protocol)) = (handshake, protocol) else {
-        return Ok(Response::new(200, TEXT, Content::Pieces(Box::pin(pieces))));
+        return Ok(Response::new(200, TEXT, Content::Chunks(Box::pin(chunks))));
     };
     let message = move |bytes: Bytes| match protocol {
         BASE64 => Message::Text(base64::encode(&bytes).into()),
@@ -92,26 +93,26 @@ pub(super) async fn log(call: &ResourceRequest) -> Result<Response, Status> {
     };
     // An initial empty message signals that the stream is ready.
     let greeting = futures::stream::once(async { Bytes::new() });
-    let messages = greeting.chain(pieces).map(message);
-    Ok(handshake.answer(protocol, websocket::sends(messages.boxed())))
+    let messages = greeting.chain(chunks).map(message);
+    Ok(handshake.accept(protocol, websocket::send_only(messages.boxed())))
 }
 
 /// Puts the waiting reason from the pod's status into the node's "is waiting to start" error, in the kubelet's wording.
-fn waits(mut refused: Status, pod: &Value, container: &str) -> Status {
+fn with_waiting_reason(mut error: Status, pod: &Value, container: &str) -> Status {
     const WAITS: &str = " is waiting to start: ";
     let lists = ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"];
     let mut statuses = lists.iter().filter_map(|list| pod["status"][list].as_array()).flatten();
     let status = statuses.find(|status| status["name"] == container);
     let reason = status.and_then(|status| status["state"]["waiting"]["reason"].as_str());
-    if let (Some(at), Some(reason)) = (refused.message.find(WAITS), reason) {
-        refused.message.truncate(at + WAITS.len());
-        refused.message.push_str(match reason {
+    if let (Some(at), Some(reason)) = (error.message.find(WAITS), reason) {
+        error.message.truncate(at + WAITS.len());
+        error.message.push_str(match reason {
             "ErrImagePull" => "image can't be pulled",
             "ImagePullBackOff" => "trying and failing to pull image",
             other => other,
         });
     }
-    refused
+    error
 }
 
 #[cfg(test)]
@@ -121,15 +122,17 @@ mod tests {
 
     #[test]
     fn a_container_without_a_log_says_why_it_waits() {
-        let message = |reason: &str, refused: &str| {
+        let message = |reason: &str, error: &str| {
             let status = json!([{"name": "c", "state": {"waiting": {"reason": reason}}}]);
-            waits(Status::bad_request(refused), &json!({"status": {"containerStatuses": status}}), "c").message.clone()
+            with_waiting_reason(Status::bad_request(error), &json!({"status": {"containerStatuses": status}}), "c")
+                .message
+                .clone()
         };
         let node = "container \"c\" in pod \"p\" is waiting to start: ContainerCreating";
-        let said = |why: &str| format!("container \"c\" in pod \"p\" is waiting to start: {why}");
-        assert_eq!(message("ImagePullBackOff", node), said("trying and failing to pull image"));
-        assert_eq!(message("ErrImagePull", node), said("image can't be pulled"));
-        assert_eq!(message("CreateContainerConfigError", node), said("CreateContainerConfigError"));
+        let expected = |reason: &str| format!("container \"c\" in pod \"p\" is waiting to start: {reason}");
+        assert_eq!(message("ImagePullBackOff", node), expected("trying and failing to pull image"));
+        assert_eq!(message("ErrImagePull", node), expected("image can't be pulled"));
+        assert_eq!(message("CreateContainerConfigError", node), expected("CreateContainerConfigError"));
         assert_eq!(message("ErrImagePull", "another error"), "another error");
     }
 }

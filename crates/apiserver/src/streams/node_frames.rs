@@ -14,7 +14,7 @@ pub(super) const END: u8 = 255;
 /// Size limit of a client message and of a node's exit message.
 pub(super) const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-pub(super) enum Said {
+pub(super) enum NodeFrame {
     Output {
         channel: u8,
         bytes: Bytes,
@@ -24,43 +24,45 @@ pub(super) enum Said {
 }
 
 /// Reads a node's frames, splitting long ones into chunks.
-pub(super) struct Frames<R> {
+pub(super) struct NodeFrameReader<R> {
     node: R,
     channel: u8,
     left: usize,
 }
 
-impl<R: AsyncRead + Unpin> Frames<R> {
+impl<R: AsyncRead + Unpin> NodeFrameReader<R> {
     pub(super) fn new(node: R) -> Self {
         Self { node, channel: 0, left: 0 }
     }
 
-    pub(super) async fn next(&mut self) -> Said {
+    pub(super) async fn next(&mut self) -> NodeFrame {
         while self.left == 0 {
             let Ok(channel) = self.node.read_u8().await else {
-                return lost("the node closed the stream before the command ended");
+                return connection_lost("the node closed the stream before the command ended");
             };
-            let Ok(length) = self.node.read_u32().await else { return lost("lost the connection to the node") };
+            let Ok(length) = self.node.read_u32().await else {
+                return connection_lost("lost the connection to the node");
+            };
             (self.channel, self.left) = (channel, usize::try_from(length).unwrap_or(usize::MAX));
             if channel == ERROR && self.left <= MESSAGE_BYTES_MAX {
                 let mut text = vec![0; self.left];
                 return match self.node.read_exact(&mut text).await {
-                    Ok(_) => Said::End(exit(&text)),
-                    Err(_) => lost("lost the connection to the node"),
+                    Ok(_) => NodeFrame::End(exit_status(&text)),
+                    Err(_) => connection_lost("lost the connection to the node"),
                 };
             }
         }
         let mut bytes = vec![0; self.left.min(CHUNK_BYTES)];
         if self.node.read_exact(&mut bytes).await.is_err() {
-            return lost("lost the connection to the node");
+            return connection_lost("lost the connection to the node");
         }
         self.left -= bytes.len();
-        Said::Output { channel: self.channel, bytes: bytes.into() }
+        NodeFrame::Output { channel: self.channel, bytes: bytes.into() }
     }
 }
 
 /// Sends one frame to the node.
-pub(super) async fn tell(node: &mut (impl AsyncWrite + Unpin), channel: u8, bytes: &[u8]) -> std::io::Result<()> {
+pub(super) async fn send_frame(node: &mut (impl AsyncWrite + Unpin), channel: u8, bytes: &[u8]) -> std::io::Result<()> {
     let length = u32::try_from(bytes.len()).map_err(std::io::Error::other)?;
     let mut frame = Vec::with_capacity(bytes.len() + 5);
     frame.push(channel);
@@ -70,12 +72,14 @@ pub(super) async fn tell(node: &mut (impl AsyncWrite + Unpin), channel: u8, byte
     node.flush().await
 }
 
-fn lost(why: &str) -> Said {
-    Said::End(json!({"metadata": {}, "status": "Failure", "reason": "InternalError", "message": why, "code": 500}))
+fn connection_lost(reason: &str) -> NodeFrame {
+    NodeFrame::End(
+        json!({"metadata": {}, "status": "Failure", "reason": "InternalError", "message": reason, "code": 500}),
+    )
 }
 
 /// Converts the node's exit message to the Status that kubectl expects, with the exit code as a cause.
-fn exit(text: &[u8]) -> Value {
+fn exit_status(text: &[u8]) -> Value {
     let exit: Value = serde_json::from_slice(text).unwrap_or_default();
     let (code, error) = (exit["code"].as_i64().unwrap_or(-1), exit["error"].as_str().unwrap_or_default());
     if !error.is_empty() {
@@ -90,7 +94,7 @@ fn exit(text: &[u8]) -> Value {
 }
 
 /// The payload for the error channel. Protocols before version 4 report only failures, as plain text.
-pub(super) fn last_words(status: &Value, json: bool) -> Bytes {
+pub(super) fn exit_payload(status: &Value, json: bool) -> Bytes {
     if json {
         return status.to_string().into();
     }

@@ -16,9 +16,9 @@ const PORT: &str = "10250";
 
 /// # Errors
 /// 404 for an unknown node or an unsupported endpoint, 503 for an unreachable node.
-pub(super) async fn answer(call: ResourceRequest, view: &View, name: &str, port: &str) -> Result<Response, Status> {
-    let node = view.get("nodes", "", name).ok_or_else(|| call.kind.not_found(name))?.value();
-    let unreachable = |why: &str| Status::unavailable(format!("error trying to reach service: {why}"));
+pub(super) async fn serve(request: ResourceRequest, view: &View, name: &str, port: &str) -> Result<Response, Status> {
+    let node = view.get("nodes", "", name).ok_or_else(|| request.kind.not_found(name))?.value();
+    let unreachable = |reason: &str| Status::unavailable(format!("error trying to reach service: {reason}"));
     if !matches!(port, "" | PORT) {
         return Err(unreachable(&format!("node {name:?} does not listen on port {port:?}")));
     }
@@ -26,43 +26,43 @@ pub(super) async fn answer(call: ResourceRequest, view: &View, name: &str, port:
     if !conditions.is_some_and(|all| all.iter().any(|one| one["type"] == "Ready" && one["status"] != "Unknown")) {
         return Err(unreachable(&format!("node {name:?} has stopped reporting its status")));
     }
-    let rest = call.target.rest.clone();
-    if !matches!(call.request.method.as_str(), "GET" | "HEAD") {
+    let rest = request.target.rest.clone();
+    if !matches!(request.http.method.as_str(), "GET" | "HEAD") {
         return Err(crate::request::resource::not_allowed());
     }
     match rest.trim_matches('/').split('/').collect::<Vec<_>>()[..] {
         ["healthz", ..] => Ok(Response::text(200, "ok")),
         ["pods"] => Ok(Response::value(200, &pods(view, name, |_| true))),
         ["runningpods"] => Ok(Response::value(200, &pods(view, name, |pod| pod["status"]["phase"] == "Running"))),
-        ["containerLogs", namespace, pod, container] => logs(call, view, name, [namespace, pod, container]).await,
+        ["containerLogs", namespace, pod, container] => logs(request, view, name, [namespace, pod, container]).await,
         _ => {
-            let why =
+            let reason =
                 format!("the server could not find the requested resource: node {name:?} does not serve {rest:?}");
-            Err(Status::new(404, "NotFound", why).detailed())
+            Err(Status::new(404, "NotFound", reason).detailed())
         }
     }
 }
 
 /// The pods of a node, as a kubelet lists them.
-fn pods(view: &View, node: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-    let pods = view.list_by_field("pods", "spec.nodeName", node).map(|pod| pod.value()).filter(wanted);
+fn pods(view: &View, node: &str, keep: impl Fn(&Value) -> bool) -> Value {
+    let pods = view.list_by_field("pods", "spec.nodeName", node).map(|pod| pod.value()).filter(keep);
     json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.collect::<Vec<_>>()})
 }
 
 /// Serves a container's log with the options of `pods/log`.
-async fn logs(mut call: ResourceRequest, view: &View, node: &str, asked: [&str; 3]) -> Result<Response, Status> {
-    let [namespace, pod, container] = asked;
+async fn logs(mut request: ResourceRequest, view: &View, node: &str, path: [&str; 3]) -> Result<Response, Status> {
+    let [namespace, pod, container] = path;
     let here = |found: &&Arc<Object>| found.facet.field("spec.nodeName") == Some(node);
-    let kind = call.room.kinds(view).get("", "v1", "pods").cloned().ok_or_else(no_resource)?;
+    let kind = request.state.kinds(view).get("", "v1", "pods").cloned().ok_or_else(no_resource)?;
     if view.get("pods", namespace, pod).filter(here).is_none() {
         return Err(kind.not_found(pod));
     }
-    let query = format!("container={container}&{}", call.request.uri.query().unwrap_or_default());
-    call.query = Parameters::parse(Some(&query))?;
+    let query = format!("container={container}&{}", request.http.uri.query().unwrap_or_default());
+    request.query = Parameters::parse(Some(&query))?;
     let (namespace, name) = (namespace.to_owned(), pod.to_owned());
     let (version, resource, subresource) = ("v1".into(), "pods".into(), "log".into());
     let target = RequestInfo { version, resource, namespace, name, subresource, ..RequestInfo::default() };
-    call.target = Arc::new(target);
-    call.kind = kind;
-    log::log(&call).await
+    request.target = Arc::new(target);
+    request.kind = kind;
+    log::log(&request).await
 }

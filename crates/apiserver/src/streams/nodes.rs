@@ -9,11 +9,11 @@ pub struct PodStream {
     pub namespace: String,
     pub pod: String,
     pub uid: String,
-    pub what: What,
+    pub what: StreamKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum StreamKind {
     /// The text of a container's log.
     Logs {
         container: String,

@@ -8,16 +8,16 @@ use tokio::sync::mpsc;
 
 /// Copies client data to the node, and the node's data through `frame` to `outgoing`, until the pod closes. If the
 /// client closes first, the pod can still finish sending.
-pub(super) async fn carry(
+pub(super) async fn relay(
     node: Box<dyn Duplex>,
-    mut pieces: mpsc::Receiver<Bytes>,
+    mut chunks: mpsc::Receiver<Bytes>,
     outgoing: &mpsc::Sender<Bytes>,
     frame: impl Fn(&[u8]) -> Bytes,
 ) {
     let (mut from_node, mut to_node) = tokio::io::split(node);
     let inward = async {
-        while let Some(piece) = pieces.recv().await {
-            if to_node.write_all(&piece).await.is_err() || to_node.flush().await.is_err() {
+        while let Some(chunk) = chunks.recv().await {
+            if to_node.write_all(&chunk).await.is_err() || to_node.flush().await.is_err() {
                 return;
             }
         }

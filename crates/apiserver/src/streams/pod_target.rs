@@ -2,34 +2,34 @@
 use crate::http::request::Duplex;
 use crate::read::consistency;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::{PodStream, What};
+use crate::streams::nodes::{PodStream, StreamKind};
 use api::object::Object;
 use api::status::Status;
 use serde_json::Value;
 use std::sync::Arc;
 
 /// The requested pod, as stored and decoded.
-pub(super) async fn pod(call: &ResourceRequest) -> Result<(Arc<Object>, Value), Status> {
-    let view = consistency::newest(&call.room).await?;
-    let object = view.get_key(&call.key(&call.target.name)).cloned().ok_or_else(|| call.not_found())?;
+pub(super) async fn pod(request: &ResourceRequest) -> Result<(Arc<Object>, Value), Status> {
+    let view = consistency::newest(&request.state).await?;
+    let object = view.get_key(&request.key(&request.target.name)).cloned().ok_or_else(|| request.not_found())?;
     let value = object.value();
     Ok((object, value))
 }
 
 /// The requested container, or else the only or default one.
-pub(super) fn container(call: &ResourceRequest, pod: &Value) -> Result<String, Status> {
-    let name = &call.target.name;
+pub(super) fn container(request: &ResourceRequest, pod: &Value) -> Result<String, Status> {
+    let name = &request.target.name;
     let of = |member: &str| -> Vec<String> {
         let list = pod["spec"][member].as_array().into_iter().flatten();
         list.filter_map(|container| container["name"].as_str()).map(str::to_owned).collect()
     };
     let main = of("containers");
-    match call.query.get("container") {
-        Some(asked) => {
+    match request.query.get("container") {
+        Some(requested) => {
             let all = [main, of("initContainers"), of("ephemeralContainers")].concat();
-            let known = all.iter().any(|known| known == asked);
-            let why = || Status::bad_request(format!("container {asked} is not valid for pod {name}"));
-            known.then(|| asked.to_owned()).ok_or_else(why)
+            let known = all.iter().any(|known| known == requested);
+            let reason = || Status::bad_request(format!("container {requested} is not valid for pod {name}"));
+            known.then(|| requested.to_owned()).ok_or_else(reason)
         }
         None => match main.as_slice() {
             [only] => Ok(only.clone()),
@@ -37,8 +37,8 @@ pub(super) fn container(call: &ResourceRequest, pod: &Value) -> Result<String, S
                 let default = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
                 let found = default.filter(|default| main.iter().any(|known| known == default)).map(str::to_owned);
                 let choices = main.join(" ");
-                let why = format!("a container name must be specified for pod {name}, choose one of: [{choices}]");
-                found.ok_or_else(|| Status::bad_request(why))
+                let reason = format!("a container name must be specified for pod {name}, choose one of: [{choices}]");
+                found.ok_or_else(|| Status::bad_request(reason))
             }
         },
     }
@@ -46,21 +46,25 @@ pub(super) fn container(call: &ResourceRequest, pod: &Value) -> Result<String, S
 
 /// A stream to the pod's node; the pod need not be the request's target.
 pub(super) async fn open(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     object: &Object,
     pod: &Value,
-    what: What,
+    what: StreamKind,
 ) -> Result<Box<dyn Duplex>, Status> {
     let name = &*object.key.name;
     let node = pod["spec"]["nodeName"].as_str().unwrap_or_default();
     if node.is_empty() {
         return Err(Status::bad_request(format!("pod {name} does not have a host assigned")));
     }
-    let nodes = call.room.parts.nodes.as_ref();
+    let nodes = request.state.config.nodes.as_ref();
     let nodes = nodes.ok_or_else(|| {
         Status::unavailable("this API server is not connected to nodes; send the request to a control member")
     })?;
-    let stream =
-        PodStream { namespace: call.target.namespace.clone(), pod: name.to_owned(), uid: object.uid.to_string(), what };
+    let stream = PodStream {
+        namespace: request.target.namespace.clone(),
+        pod: name.to_owned(),
+        uid: object.uid.to_string(),
+        what,
+    };
     nodes.open(node, stream).await
 }

@@ -1,13 +1,13 @@
 //! Port-forward: SPDY/3.1 inside WebSocket messages (`SPDY/3.1+portforward.k8s.io`, KEP-4006) or after a raw upgrade. Each
 //! connection is a pair of streams, error and data; each becomes one stream to the pod's node.
-use super::pod_connection::carry;
+use super::pod_connection::relay;
 use super::pod_target::{open, pod};
-use super::spdy::{self, Frame, Reader, VERSION};
-use super::spdy_transport::{Outgoing, WAITING_MAX, messages, raw};
+use super::spdy::{self, Frame, FrameReader, VERSION};
+use super::spdy_transport::{Outgoing, WAITING_MAX, over_connection, over_websocket};
 use crate::http::request::{Content, Duplex, Response, TEXT};
 use crate::http::websocket::Handshake;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::What;
+use crate::streams::nodes::StreamKind;
 use api::object::Object;
 use api::status::Status;
 use bytes::Bytes;
@@ -27,38 +27,38 @@ const CONNECTIONS_MAX: usize = 1_024;
 
 /// # Errors
 /// 400 for an unsupported upgrade or a pod that is not running.
-pub(super) async fn forward(call: ResourceRequest) -> Result<Response, Status> {
-    let upgrade = call.request.header(UPGRADE).unwrap_or_default().to_owned();
+pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status> {
+    let upgrade = request.http.header(UPGRADE).unwrap_or_default().to_owned();
     let tunneled = upgrade.eq_ignore_ascii_case("websocket");
     if !tunneled && !upgrade.eq_ignore_ascii_case("SPDY/3.1") {
         return Err(Status::bad_request(
             "Upgrade request required: port-forward speaks SPDY/3.1, raw or in a WebSocket",
         ));
     }
-    let handshake = Handshake::of(&call.request);
+    let handshake = Handshake::of(&request.http);
     if tunneled {
         let required = || Status::bad_request("Upgrade request required");
         handshake.as_ref().ok_or_else(required)?.choose(&[TUNNELED])?;
     }
-    let (object, value) = pod(&call).await?;
+    let (object, value) = pod(&request).await?;
     if value["status"]["phase"] != "Running" {
         let phase = value["status"]["phase"].as_str().unwrap_or("unknown").to_owned();
         return Err(Status::bad_request(format!(
             "unable to forward port because pod is not running. Current status={phase}"
         )));
     }
-    let session = Arc::new(Session { call, object, value });
-    let room = session.call.room.clone();
+    let session = Arc::new(Session { request, object, value });
+    let state = session.request.state.clone();
     let run = Box::new(move |client: Box<dyn Duplex>| {
         let running = async move {
-            let (incoming, outgoing) = if tunneled { messages(client).await } else { raw(client) };
+            let (incoming, outgoing) = if tunneled { over_websocket(client).await } else { over_connection(client) };
             let serving = std::pin::pin!(serve(session, incoming, outgoing));
-            select(serving, std::pin::pin!(room.stopped())).await;
+            select(serving, std::pin::pin!(state.stopped())).await;
         };
         Box::pin(running) as BoxFuture<'static, ()>
     });
     if let Some(handshake) = handshake {
-        return Ok(handshake.answer(TUNNELED, run));
+        return Ok(handshake.accept(TUNNELED, run));
     }
     let mut response = Response::new(101, TEXT, Content::Upgrade(run));
     response.headers.remove(hyper::header::CONTENT_TYPE);
@@ -68,14 +68,14 @@ pub(super) async fn forward(call: ResourceRequest) -> Result<Response, Status> {
 
 /// The request and pod that all connections of a session share.
 struct Session {
-    call: ResourceRequest,
+    request: ResourceRequest,
     object: Arc<Object>,
     value: Value,
 }
 
 /// Reads the client's frames until it is done.
 async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, outgoing: Outgoing) {
-    let (mut reader, mut writer) = (Reader::new(), spdy::Writer::new());
+    let (mut reader, mut writer) = (FrameReader::new(), spdy::FrameWriter::new());
     // Error streams by request id, and the input queue of each data stream.
     let (mut errors, mut connections) = (BTreeMap::<String, u32>::new(), BTreeMap::<u32, mpsc::Sender<Bytes>>::new());
     while let Some(bytes) = incoming.next().await {
@@ -84,8 +84,8 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
             let frame = match reader.next() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => break,
-                Err(why) => {
-                    return tracing::debug!(why = why.0, "invalid SPDY frame; closing the port-forward session");
+                Err(error) => {
+                    return tracing::debug!(error = error.0, "invalid SPDY frame; closing the port-forward session");
                 }
             };
             match frame {
@@ -93,25 +93,25 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                     if outgoing.send(writer.reply(stream)).await.is_err() {
                         return;
                     }
-                    let request = headers.get("requestid").cloned().unwrap_or_default();
+                    let request_id = headers.get("requestid").cloned().unwrap_or_default();
                     let port = headers.get("port").and_then(|port| port.parse().ok()).unwrap_or(0);
                     if headers.get("streamtype").is_some_and(|kind| kind == "error") {
-                        errors.insert(request, stream);
+                        errors.insert(request_id, stream);
                         continue;
                     }
-                    connections.retain(|_, pieces| !pieces.is_closed());
+                    connections.retain(|_, chunks| !chunks.is_closed());
                     if connections.len() >= CONNECTIONS_MAX {
                         return tracing::info!("too many connections; closing the port-forward session");
                     }
                     let (send, receive) = mpsc::channel(WAITING_MAX);
                     connections.insert(stream, send);
-                    let connection = Connection { stream, error: errors.remove(&request), port, pieces: receive };
+                    let connection = Connection { stream, error: errors.remove(&request_id), port, chunks: receive };
                     drop(rt::spawn("port-forward", connect(session.clone(), connection, outgoing.clone())));
                 }
                 Frame::Data { stream, bytes, end } => {
-                    if let Some(pieces) = connections.get(&stream).filter(|_| !bytes.is_empty()) {
+                    if let Some(chunks) = connections.get(&stream).filter(|_| !bytes.is_empty()) {
                         // Data for a closed connection is dropped.
-                        let _ = pieces.send(bytes).await;
+                        let _ = chunks.send(bytes).await;
                     }
                     if end {
                         connections.remove(&stream);
@@ -119,7 +119,7 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                 }
                 Frame::Reset { stream } => drop(connections.remove(&stream)),
                 Frame::Ping { body } => drop(outgoing.send(spdy::ping(&body)).await),
-                Frame::Away => return,
+                Frame::GoAway => return,
                 Frame::Other => {}
             }
         }
@@ -131,23 +131,23 @@ struct Connection {
     stream: u32,
     error: Option<u32>,
     port: u16,
-    pieces: mpsc::Receiver<Bytes>,
+    chunks: mpsc::Receiver<Bytes>,
 }
 
 async fn connect(session: Arc<Session>, connection: Connection, outgoing: Outgoing) {
-    let Connection { stream, error, port, pieces } = connection;
-    let opened = open(&session.call, &session.object, &session.value, What::Forward { port }).await;
-    let mut told = Bytes::new();
+    let Connection { stream, error, port, chunks } = connection;
+    let opened = open(&session.request, &session.object, &session.value, StreamKind::Forward { port }).await;
+    let mut message = Bytes::new();
     match opened {
-        Ok(node) => carry(node, pieces, &outgoing, |bytes| spdy::data(stream, bytes, false)).await,
+        Ok(node) => relay(node, chunks, &outgoing, |bytes| spdy::data(stream, bytes, false)).await,
         Err(status) => {
-            told =
-                format!("error forwarding port {port} to pod {}: {}", session.call.target.name, status.message).into()
+            message = format!("error forwarding port {port} to pod {}: {}", session.request.target.name, status.message)
+                .into()
         }
     }
     // The client may have disconnected.
     let _ = outgoing.send(spdy::data(stream, &[], true)).await;
     if let Some(error) = error {
-        let _ = outgoing.send(spdy::data(error, &told, true)).await;
+        let _ = outgoing.send(spdy::data(error, &message, true)).await;
     }
 }

@@ -1,13 +1,13 @@
 //! Port-forward over WebSocket channels, as used by the Python, JavaScript and Rust clients. For the i-th port, channel
 //! 2i carries data in both directions and channel 2i+1 carries errors.
-use super::pod_connection::carry;
+use super::pod_connection::relay;
 use super::pod_target::{open, pod};
-use super::websocket_message::Coding;
+use super::websocket_message::ChannelEncoding;
 use crate::http::request::{Duplex, Response};
 use crate::http::websocket::Handshake;
 use crate::limits::FORWARD_PORTS_MAX;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::What;
+use crate::streams::nodes::StreamKind;
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::{BoxFuture, select};
@@ -22,43 +22,43 @@ const PROTOCOLS: [&str; 3] = ["v4.channel.k8s.io", "v4.base64.channel.k8s.io", "
 const WAITING_MAX: usize = 64;
 
 /// Whether the client offers a channel subprotocol, rather than only tunneled SPDY.
-pub(super) fn is(call: &ResourceRequest) -> bool {
-    Handshake::of(&call.request).is_some_and(|handshake| handshake.choose(&PROTOCOLS).is_ok())
+pub(super) fn is_requested(request: &ResourceRequest) -> bool {
+    Handshake::of(&request.http).is_some_and(|handshake| handshake.choose(&PROTOCOLS).is_ok())
 }
 
 /// # Errors
 /// 400 without ports or for a pod that does not run.
-pub(super) async fn forward(call: ResourceRequest) -> Result<Response, Status> {
+pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status> {
     let required = || Status::bad_request("Upgrade request required");
-    let handshake = Handshake::of(&call.request).ok_or_else(required)?;
+    let handshake = Handshake::of(&request.http).ok_or_else(required)?;
     let protocol = handshake.choose(&PROTOCOLS)?;
-    let ports = ports(&call)?;
-    let (object, value) = pod(&call).await?;
+    let ports = ports(&request)?;
+    let (object, value) = pod(&request).await?;
     if value["status"]["phase"] != "Running" {
         let phase = value["status"]["phase"].as_str().unwrap_or("unknown");
         return Err(Status::bad_request(format!(
             "unable to forward port because pod is not running. Current status={phase}"
         )));
     }
-    let call = Arc::new(call);
-    let room = call.room.clone();
+    let request = Arc::new(request);
+    let state = request.state.clone();
     let run = Box::new(move |client: Box<dyn Duplex>| {
         let running = async move {
-            let mut ways = Vec::new();
+            let mut connections = Vec::new();
             for port in ports {
-                ways.push((port, open(&call, &object, &value, What::Forward { port }).await));
+                connections.push((port, open(&request, &object, &value, StreamKind::Forward { port }).await));
             }
-            let serving = std::pin::pin!(serve(client, ways, Coding::of(protocol)));
-            select(serving, std::pin::pin!(room.stopped())).await;
+            let serving = std::pin::pin!(serve(client, connections, ChannelEncoding::of(protocol)));
+            select(serving, std::pin::pin!(state.stopped())).await;
         };
         Box::pin(running) as BoxFuture<'static, ()>
     });
-    Ok(handshake.answer(protocol, run))
+    Ok(handshake.accept(protocol, run))
 }
 
 /// The ports of `ports=80&ports=443` or `ports=80,443`.
-fn ports(call: &ResourceRequest) -> Result<Vec<u16>, Status> {
-    let texts = call.query.all("ports").flat_map(|text| text.split(','));
+fn ports(request: &ResourceRequest) -> Result<Vec<u16>, Status> {
+    let texts = request.query.all("ports").flat_map(|text| text.split(','));
     let port = |text: &str| match text.trim().parse::<u16>() {
         Ok(port) if port > 0 => Ok(port),
         _ => Err(Status::bad_request(format!("unable to parse {text:?} as a port"))),
@@ -71,24 +71,24 @@ fn ports(call: &ResourceRequest) -> Result<Vec<u16>, Status> {
     }
 }
 
-type Way = (u16, Result<Box<dyn Duplex>, Status>);
+type PortStream = (u16, Result<Box<dyn Duplex>, Status>);
 
 /// Relays data until the client or all ports have closed.
-async fn serve(client: Box<dyn Duplex>, ways: Vec<Way>, coding: Coding) {
+async fn serve(client: Box<dyn Duplex>, connections: Vec<PortStream>, encoding: ChannelEncoding) {
     let socket = WebSocketStream::from_raw_socket(client, Role::Server, None).await;
     let (mut sink, mut stream) = socket.split();
     let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
     let mut inward = Vec::new();
-    for (at, (port, way)) in (0_u8..).zip(ways) {
-        let (pieces, from_client) = mpsc::channel::<Bytes>(WAITING_MAX);
-        inward.push(pieces);
-        drop(rt::spawn("port-forward", one(at * 2, port, way, from_client, send.clone())));
+    for (at, (port, connection)) in (0_u8..).zip(connections) {
+        let (chunks, from_client) = mpsc::channel::<Bytes>(WAITING_MAX);
+        inward.push(chunks);
+        drop(rt::spawn("port-forward", serve_port(at * 2, port, connection, from_client, send.clone())));
     }
     drop(send);
     let outward = async {
         while let Some(bytes) = receive.recv().await {
             let Some((channel, bytes)) = bytes.split_first() else { continue };
-            if sink.send(coding.message(*channel, bytes)).await.is_err() {
+            if sink.send(encoding.message(*channel, bytes)).await.is_err() {
                 return;
             }
         }
@@ -100,12 +100,12 @@ async fn serve(client: Box<dyn Duplex>, ways: Vec<Way>, coding: Coding) {
             if message.is_close() {
                 return;
             }
-            let Some((channel, bytes)) = coding.read(message) else { continue };
+            let Some((channel, bytes)) = encoding.read(message) else { continue };
             // Ignore client data on error channels and unknown channels.
-            let way = inward.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0);
-            if let Some(way) = way.filter(|_| !bytes.is_empty()) {
+            let connection = inward.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0);
+            if let Some(connection) = connection.filter(|_| !bytes.is_empty()) {
                 // Data for a closed port is dropped.
-                let _ = way.send(bytes).await;
+                let _ = connection.send(bytes).await;
             }
         }
     };
@@ -113,11 +113,11 @@ async fn serve(client: Box<dyn Duplex>, ways: Vec<Way>, coding: Coding) {
 }
 
 /// Serves one port: sends its number on both channels, then relays data or reports the error.
-async fn one(
+async fn serve_port(
     channel: u8,
     port: u16,
-    way: Result<Box<dyn Duplex>, Status>,
-    pieces: mpsc::Receiver<Bytes>,
+    connection: Result<Box<dyn Duplex>, Status>,
+    chunks: mpsc::Receiver<Bytes>,
     outgoing: mpsc::Sender<Bytes>,
 ) {
     let [low, high] = port.to_le_bytes();
@@ -126,15 +126,15 @@ async fn one(
             return;
         }
     }
-    let node = match way {
+    let node = match connection {
         Ok(node) => node,
         Err(status) => {
-            let told =
+            let message =
                 [&[channel + 1], format!("error forwarding port {port}: {}", status.message).as_bytes()].concat();
             // The client may have disconnected.
-            let _ = outgoing.send(told.into()).await;
+            let _ = outgoing.send(message.into()).await;
             return;
         }
     };
-    carry(node, pieces, &outgoing, |bytes| [&[channel], bytes].concat().into()).await;
+    relay(node, chunks, &outgoing, |bytes| [&[channel], bytes].concat().into()).await;
 }

@@ -2,17 +2,16 @@
 //! `NAME:PORT`, `http:NAME:PORT` or `https:NAME:PORT`.
 //!
 //! It removes hop-by-hop headers and credentials, and rewrites links. `node_proxy` serves `nodes/NAME/proxy`.
-use super::links::{self, Base};
-use super::node_proxy;
+use super::links::{self, ProxyBase};
 use super::pod_target::open;
-use super::tls;
+use super::{node_proxy, tls};
 use crate::authentication::bearer;
-use crate::http::request::{Content, Duplex, Pieces, Response, TEXT};
-use crate::limits::PROXY_ANSWER_MAX;
+use crate::http::request::{Chunks, Content, Duplex, Response, TEXT};
+use crate::limits::PROXY_RESPONSE_TIMEOUT;
 use crate::read::consistency;
 use crate::request::info;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::What;
+use crate::streams::nodes::StreamKind;
 use api::object::Object;
 use api::status::Status;
 use bytes::Bytes;
@@ -26,7 +25,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-const OF_CONNECTION: [HeaderName; 7] = [
+const HOP_BY_HOP_HEADERS: [HeaderName; 7] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
     header::PROXY_AUTHENTICATE,
@@ -36,9 +35,9 @@ const OF_CONNECTION: [HeaderName; 7] = [
     header::UPGRADE,
 ];
 /// The client's credentials must not reach the pod.
-const OF_CALLER: [HeaderName; 2] = [header::AUTHORIZATION, header::SEC_WEBSOCKET_PROTOCOL];
+const CREDENTIAL_HEADERS: [HeaderName; 2] = [header::AUTHORIZATION, header::SEC_WEBSOCKET_PROTOCOL];
 /// A pod must not set the API server's CORS policy.
-const OF_SITES: [HeaderName; 4] = [
+const CORS_HEADERS: [HeaderName; 4] = [
     header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
     header::ACCESS_CONTROL_ALLOW_HEADERS,
     header::ACCESS_CONTROL_ALLOW_METHODS,
@@ -50,35 +49,36 @@ const SLICES: &str = "endpointslices.discovery.k8s.io";
 
 /// # Errors
 /// 400 for an invalid name, 404, 503 without a reachable endpoint, or the node's error.
-pub(super) async fn proxy(call: ResourceRequest) -> Result<Response, Status> {
-    let path = call.request.uri.path();
-    if call.target.rest.is_empty() && !path.ends_with('/') && matches!(call.request.method.as_str(), "GET" | "HEAD") {
-        let query = call.request.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> {
+    let path = request.http.uri.path();
+    if request.target.rest.is_empty() && !path.ends_with('/') && matches!(request.http.method.as_str(), "GET" | "HEAD")
+    {
+        let query = request.http.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         let response = Response::new(301, TEXT, Content::Whole(Bytes::new()));
         return Ok(response.with(header::LOCATION, &format!("{path}/{query}")));
     }
-    let view = consistency::newest(&call.room).await?;
-    let (secret, name, port) = named(&call.target.name)?;
-    let (pod, port) = match call.target.resource.as_str() {
-        "pods" => of_pod(&call, &view, name, port, secret)?,
-        "services" => of_service(&call, &view, name, port)?,
+    let view = consistency::newest(&request.state).await?;
+    let (use_tls, name, port) = parse_name(&request.target.name)?;
+    let (pod, port) = match request.target.resource.as_str() {
+        "pods" => pod_backend(&request, &view, name, port, use_tls)?,
+        "services" => service_backend(&request, &view, name, port)?,
         _ => {
             let (name, port) = (name.to_owned(), port.to_owned());
-            return node_proxy::answer(call, &view, &name, &port).await;
+            return node_proxy::serve(request, &view, &name, &port).await;
         }
     };
     let value = pod.value();
-    let asking = async {
-        let stream = open(&call, &pod, &value, What::Forward { port }).await?;
-        let stream = if secret { tls::shake(stream, &value["status"]["podIP"]).await? } else { stream };
-        ask(&call, stream, port).await
+    let sending = async {
+        let stream = open(&request, &pod, &value, StreamKind::Forward { port }).await?;
+        let stream = if use_tls { tls::connect(stream, &value["status"]["podIP"]).await? } else { stream };
+        send(&request, stream, port).await
     };
-    let response = rt::timeout(PROXY_ANSWER_MAX, asking).await;
+    let response = rt::timeout(PROXY_RESPONSE_TIMEOUT, sending).await;
     response.unwrap_or_else(|| Err(Status::new(504, "Timeout", "the pod did not answer in time")))
 }
 
 /// Parses `[SCHEME:]NAME[:PORT]` into (use TLS, name, port). The port may be empty.
-fn named(text: &str) -> Result<(bool, &str, &str), Status> {
+fn parse_name(text: &str) -> Result<(bool, &str, &str), Status> {
     match text.split(':').collect::<Vec<_>>()[..] {
         [name] if !name.is_empty() => Ok((false, name, "")),
         [name, port] if !name.is_empty() => Ok((false, name, port)),
@@ -87,30 +87,35 @@ fn named(text: &str) -> Result<(bool, &str, &str), Status> {
     }
 }
 
-fn of_pod(
-    call: &ResourceRequest,
+fn pod_backend(
+    request: &ResourceRequest,
     view: &View,
     name: &str,
     port: &str,
-    secret: bool,
+    use_tls: bool,
 ) -> Result<(Arc<Object>, u16), Status> {
-    let pod = view.get("pods", &call.target.namespace, name).cloned();
-    let pod = pod.ok_or_else(|| call.kind.not_found(name))?;
+    let pod = view.get("pods", &request.target.namespace, name).cloned();
+    let pod = pod.ok_or_else(|| request.kind.not_found(name))?;
     let port = match port {
         "" => {
             let value = pod.value();
             let containers = value["spec"]["containers"].as_array().into_iter().flatten();
             let first = containers.filter_map(|container| container["ports"][0]["containerPort"].as_u64()).next();
-            first.and_then(|port| u16::try_from(port).ok()).unwrap_or(if secret { 443 } else { 80 })
+            first.and_then(|port| u16::try_from(port).ok()).unwrap_or(if use_tls { 443 } else { 80 })
         }
         port => number(port).ok_or_else(|| Status::bad_request(format!("invalid pod request {port:?}")))?,
     };
     Ok((pod, port))
 }
 
-fn of_service(call: &ResourceRequest, view: &View, name: &str, port: &str) -> Result<(Arc<Object>, u16), Status> {
-    let namespace = &call.target.namespace;
-    let service = view.get("services", namespace, name).ok_or_else(|| call.kind.not_found(name))?.value();
+fn service_backend(
+    request: &ResourceRequest,
+    view: &View,
+    name: &str,
+    port: &str,
+) -> Result<(Arc<Object>, u16), Status> {
+    let namespace = &request.target.namespace;
+    let service = view.get("services", namespace, name).ok_or_else(|| request.kind.not_found(name))?.value();
     let ports = service["spec"]["ports"].as_array().cloned().unwrap_or_default();
     let is = |one: &&Value| one["name"] == port || number(port).is_some_and(|number| one["port"] == number);
     let wanted = match (port, ports.as_slice()) {
@@ -147,45 +152,45 @@ fn number(port: &str) -> Option<u16> {
 }
 
 /// Sends the request to the pod and returns its response. Supports protocol upgrades.
-async fn ask(call: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> Result<Response, Status> {
-    let broken = |why: hyper::Error| Status::unavailable(format!("error trying to reach service: {why}"));
+async fn send(request: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> Result<Response, Status> {
+    let broken = |error: hyper::Error| Status::unavailable(format!("error trying to reach service: {error}"));
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
     drop(rt::spawn("proxy", async move {
-        if let Err(why) = connection.with_upgrades().await {
-            tracing::debug!(%why, "proxy connection to a pod failed");
+        if let Err(error) = connection.with_upgrades().await {
+            tracing::debug!(%error, "proxy connection to a pod failed");
         }
     }));
-    let answered = sender.send_request(handed_on(call, port)?).await.map_err(broken)?;
-    if answered.status() == hyper::StatusCode::SWITCHING_PROTOCOLS {
-        return Ok(switched(answered));
+    let response = sender.send_request(backend_request(request, port)?).await.map_err(broken)?;
+    if response.status() == hyper::StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(relay_upgraded(response));
     }
-    let (head, body) = answered.into_parts();
+    let (head, body) = response.into_parts();
     let (code, mut headers) = (head.status, head.headers);
-    OF_CONNECTION.iter().chain(&OF_SITES).for_each(|name| drop(headers.remove(name)));
-    let (base, _) = places(call, port);
-    let place = headers.get(header::LOCATION).and_then(|place| base.lead(place.to_str().ok()?));
-    if let Some(place) = place.and_then(|place| HeaderValue::from_str(&place).ok()) {
-        headers.insert(header::LOCATION, place);
+    HOP_BY_HOP_HEADERS.iter().chain(&CORS_HEADERS).for_each(|name| drop(headers.remove(name)));
+    let (base, _) = split_path(request, port);
+    let location = headers.get(header::LOCATION).and_then(|location| base.rewrite(location.to_str().ok()?));
+    if let Some(location) = location.and_then(|location| HeaderValue::from_str(&location).ok()) {
+        headers.insert(header::LOCATION, location);
     }
-    let data = body.into_data_stream().take_while(|piece| std::future::ready(piece.is_ok()));
-    let pieces = data.filter_map(|piece| std::future::ready(piece.ok()));
+    let data = body.into_data_stream().take_while(|chunk| std::future::ready(chunk.is_ok()));
+    let chunks = data.filter_map(|chunk| std::future::ready(chunk.ok()));
     let whole = code != hyper::StatusCode::PARTIAL_CONTENT;
-    let pieces: Pieces = match compressed_page(&headers).filter(|_| whole) {
-        None => Box::pin(pieces),
+    let chunks: Chunks = match compressed_page(&headers).filter(|_| whole) {
+        None => Box::pin(chunks),
         Some(gzip) => {
             headers.remove(header::CONTENT_LENGTH);
             headers.remove(header::CONTENT_ENCODING);
-            Box::pin(links::page(base, gzip, pieces))
+            Box::pin(links::rewrite_page(base, gzip, chunks))
         }
     };
-    Ok(Response { code, headers, content: Content::Pieces(pieces) })
+    Ok(Response { code, headers, content: Content::Chunks(chunks) })
 }
 
 /// Whether an HTML response is gzip-compressed; `None` if it is not HTML or has another encoding.
 fn compressed_page(headers: &HeaderMap) -> Option<bool> {
-    let said = |name: HeaderName| headers.get(name).map_or(Some(""), |value| value.to_str().ok());
-    let media = said(header::CONTENT_TYPE)?.split(';').next().unwrap_or_default().trim();
-    match said(header::CONTENT_ENCODING)? {
+    let value_of = |name: HeaderName| headers.get(name).map_or(Some(""), |value| value.to_str().ok());
+    let media = value_of(header::CONTENT_TYPE)?.split(';').next().unwrap_or_default().trim();
+    match value_of(header::CONTENT_ENCODING)? {
         _ if !media.eq_ignore_ascii_case("text/html") => None,
         "" | "identity" => Some(false),
         "gzip" => Some(true),
@@ -194,33 +199,33 @@ fn compressed_page(headers: &HeaderMap) -> Option<bool> {
 }
 
 /// The base for rewriting links, and the path to request from the pod.
-fn places(call: &ResourceRequest, port: u16) -> (Base, &str) {
-    let (proxy, rest) = info::cut(call.request.uri.path(), &call.target);
-    let hosts = [Some(pod_host(call, port)), client_host(call).map(str::to_owned)];
+fn split_path(request: &ResourceRequest, port: u16) -> (ProxyBase, &str) {
+    let (proxy, rest) = info::split_after_subresource(request.http.uri.path(), &request.target);
+    let hosts = [Some(pod_host(request, port)), client_host(request).map(str::to_owned)];
     (
-        Base { path: proxy.to_owned(), hosts: hosts.into_iter().flatten().collect() },
+        ProxyBase { path: proxy.to_owned(), hosts: hosts.into_iter().flatten().collect() },
         if rest.is_empty() { "/" } else { rest },
     )
 }
 
-fn pod_host(call: &ResourceRequest, port: u16) -> String {
-    format!("{}:{port}", call.target.name.replace(':', "-"))
+fn pod_host(request: &ResourceRequest, port: u16) -> String {
+    format!("{}:{port}", request.target.name.replace(':', "-"))
 }
 
 /// The host name that the client used for this server.
-fn client_host(call: &ResourceRequest) -> Option<&str> {
-    let named = call.request.uri.authority().map(hyper::http::uri::Authority::as_str);
-    named.or_else(|| call.request.header(header::HOST))
+fn client_host(request: &ResourceRequest) -> Option<&str> {
+    let named = request.http.uri.authority().map(hyper::http::uri::Authority::as_str);
+    named.or_else(|| request.http.header(header::HOST))
 }
 
 /// Builds the request to the pod.
-fn handed_on(call: &ResourceRequest, port: u16) -> Result<hyper::Request<Full<Bytes>>, Status> {
-    let request = &call.request;
-    let query = request.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+fn backend_request(request: &ResourceRequest, port: u16) -> Result<hyper::Request<Full<Bytes>>, Status> {
+    let http = &request.http;
+    let query = http.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     // Forward the raw path after `/proxy`, so that it is not decoded twice.
-    let (base, path) = places(call, port);
-    let mut headers: HeaderMap = request.headers.clone();
-    OF_CONNECTION.iter().chain(&OF_CALLER).for_each(|name| drop(headers.remove(name)));
+    let (base, path) = split_path(request, port);
+    let mut headers: HeaderMap = http.headers.clone();
+    HOP_BY_HOP_HEADERS.iter().chain(&CREDENTIAL_HEADERS).for_each(|name| drop(headers.remove(name)));
     let own: Vec<HeaderName> =
         headers.keys().filter(|name| name.as_str().starts_with("impersonate-")).cloned().collect();
     own.iter().for_each(|name| drop(headers.remove(name)));
@@ -229,54 +234,54 @@ fn handed_on(call: &ResourceRequest, port: u16) -> Result<hyper::Request<Full<By
             headers.insert(name, value);
         }
     };
-    if let Some(upgrade) = request.header(header::UPGRADE) {
+    if let Some(upgrade) = http.header(header::UPGRADE) {
         set(header::UPGRADE, upgrade);
         set(header::CONNECTION, "Upgrade");
     }
-    let protocols = bearer::protocols(&request.headers).collect::<Vec<_>>().join(", ");
+    let protocols = bearer::protocols(&http.headers).collect::<Vec<_>>().join(", ");
     if !protocols.is_empty() {
         set(header::SEC_WEBSOCKET_PROTOCOL, &protocols);
     }
-    set(header::HOST, &pod_host(call, port));
+    set(header::HOST, &pod_host(request, port));
     set(HeaderName::from_static("x-forwarded-uri"), &format!("{}{path}", base.path));
-    set(HeaderName::from_static("x-forwarded-host"), client_host(call).unwrap_or_default());
+    set(HeaderName::from_static("x-forwarded-host"), client_host(request).unwrap_or_default());
     set(HeaderName::from_static("x-forwarded-proto"), "https");
-    if let Some(from) = request.from {
-        let before = request.header(HeaderName::from_static(FORWARDED_FOR)).map(|before| format!("{before}, "));
+    if let Some(from) = http.from {
+        let before = http.header(HeaderName::from_static(FORWARDED_FOR)).map(|before| format!("{before}, "));
         set(HeaderName::from_static(FORWARDED_FOR), &format!("{}{from}", before.unwrap_or_default()));
     }
     let bad = |_| Status::bad_request("the path to proxy is not a valid URI");
-    let mut handed = hyper::Request::builder()
-        .method(request.method.clone())
+    let mut forwarded = hyper::Request::builder()
+        .method(http.method.clone())
         .uri(format!("{path}{query}"))
-        .body(Full::new(request.body.clone()))
+        .body(Full::new(http.body.clone()))
         .map_err(bad)?;
-    *handed.headers_mut() = headers;
-    Ok(handed)
+    *forwarded.headers_mut() = headers;
+    Ok(forwarded)
 }
 
 /// Relays bytes in both directions after the pod has switched protocols.
-fn switched(mut answered: hyper::Response<hyper::body::Incoming>) -> Response {
-    let upgraded = hyper::upgrade::on(&mut answered);
+fn relay_upgraded(mut response: hyper::Response<hyper::body::Incoming>) -> Response {
+    let upgraded = hyper::upgrade::on(&mut response);
     let run = Box::new(move |mut client: Box<dyn Duplex>| {
-        let carrying = async move {
+        let relaying = async move {
             match upgraded.await {
                 Ok(pod) => {
                     // After the upgrade there is no way to report an error.
                     let _ = tokio::io::copy_bidirectional(&mut client, &mut TokioIo::new(pod)).await;
                 }
-                Err(why) => tracing::debug!(%why, "connection upgrade to a pod failed"),
+                Err(error) => tracing::debug!(%error, "connection upgrade to a pod failed"),
             }
         };
-        Box::pin(carrying) as std::pin::Pin<Box<dyn Future<Output = ()> + Send>>
+        Box::pin(relaying) as std::pin::Pin<Box<dyn Future<Output = ()> + Send>>
     });
-    let headers = answered.headers().clone();
-    Response { code: answered.status(), headers, content: Content::Upgrade(run) }
+    let headers = response.headers().clone();
+    Response { code: response.status(), headers, content: Content::Upgrade(run) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::named;
+    use super::parse_name;
 
     #[test]
     fn names_have_schemes_and_ports() {
@@ -293,7 +298,7 @@ mod tests {
             ("a:b:c:d", None),
         ];
         for (text, want) in table {
-            assert_eq!(named(text).ok(), want, "{text}");
+            assert_eq!(parse_name(text).ok(), want, "{text}");
         }
     }
 }

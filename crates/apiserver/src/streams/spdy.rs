@@ -31,21 +31,21 @@ pub(super) enum Frame {
         body: Bytes,
     },
     /// The client ends the session.
-    Away,
+    GoAway,
     /// SETTINGS, WINDOW_UPDATE and the like: nothing to do.
     Other,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Broken(pub(super) &'static str);
+pub(super) struct InvalidFrame(pub(super) &'static str);
 
 /// Reads frames.
-pub(super) struct Reader {
+pub(super) struct FrameReader {
     buffer: BytesMut,
     inflate: Decompress,
 }
 
-impl Reader {
+impl FrameReader {
     pub(super) fn new() -> Self {
         Self { buffer: BytesMut::new(), inflate: Decompress::new(true) }
     }
@@ -55,12 +55,12 @@ impl Reader {
     }
 
     /// The next whole frame, if it is there.
-    pub(super) fn next(&mut self) -> Result<Option<Frame>, Broken> {
+    pub(super) fn next(&mut self) -> Result<Option<Frame>, InvalidFrame> {
         let Some(head) = self.buffer.first_chunk::<8>().copied() else { return Ok(None) };
         let [a, b, c, d, flags, x, y, z] = head;
         let length = u32::from_be_bytes([0, x, y, z]) as usize;
         if length > FRAME_BYTES_MAX {
-            return Err(Broken("a frame is too long"));
+            return Err(InvalidFrame("a frame is too long"));
         }
         if self.buffer.len() < 8 + length {
             return Ok(None);
@@ -80,10 +80,10 @@ impl Reader {
                 body.advance(10);
                 Frame::Open { stream: stream.unwrap_or_default(), headers: self.headers(&body)? }
             }
-            1 => return Err(Broken("a SYN_STREAM is too short")),
+            1 => return Err(InvalidFrame("a SYN_STREAM is too short")),
             3 => Frame::Reset { stream: stream.unwrap_or_default() },
             6 => Frame::Ping { body },
-            7 => Frame::Away,
+            7 => Frame::GoAway,
             // HEADERS is unused, but must be decompressed to keep the zlib context in sync.
             8 if body.len() >= 4 => {
                 self.headers(&body[4..])?;
@@ -93,7 +93,7 @@ impl Reader {
         }))
     }
 
-    fn headers(&mut self, mut block: &[u8]) -> Result<BTreeMap<String, String>, Broken> {
+    fn headers(&mut self, mut block: &[u8]) -> Result<BTreeMap<String, String>, InvalidFrame> {
         let mut out = Vec::with_capacity(1_024);
         loop {
             let before = (self.inflate.total_in(), out.len());
@@ -101,22 +101,22 @@ impl Reader {
                 out.reserve(1_024);
             }
             match self.inflate.decompress_vec(block, &mut out, FlushDecompress::Sync) {
-                Ok(Flate::StreamEnd) => return Err(Broken("a header block ends the compression")),
+                Ok(Flate::StreamEnd) => return Err(InvalidFrame("a header block ends the compression")),
                 Ok(_) => {}
-                Err(why) if why.needs_dictionary().is_some() => {
+                Err(reason) if reason.needs_dictionary().is_some() => {
                     self.inflate
                         .set_dictionary(&dictionary())
-                        .map_err(|_| Broken("a header block uses another dictionary"))?;
+                        .map_err(|_| InvalidFrame("a header block uses another dictionary"))?;
                 }
-                Err(_) => return Err(Broken("a header block cannot be decompressed")),
+                Err(_) => return Err(InvalidFrame("a header block cannot be decompressed")),
             }
             let read = usize::try_from(self.inflate.total_in() - before.0).unwrap_or_default();
             block = &block[read.min(block.len())..];
             if out.len() > HEADER_BYTES_MAX {
-                return Err(Broken("a header block is too long"));
+                return Err(InvalidFrame("a header block is too long"));
             }
             if block.is_empty() && out.len() < out.capacity() || (read == 0 && out.len() == before.1 && before.0 > 2) {
-                return pairs(&out).ok_or(Broken("a header block is malformed"));
+                return pairs(&out).ok_or(InvalidFrame("a header block is malformed"));
             }
         }
     }
@@ -144,11 +144,11 @@ fn pairs(mut block: &[u8]) -> Option<BTreeMap<String, String>> {
 }
 
 /// Writes frames.
-pub(super) struct Writer {
+pub(super) struct FrameWriter {
     deflate: Compress,
 }
 
-impl Writer {
+impl FrameWriter {
     pub(super) fn new() -> Self {
         let mut deflate = Compress::new(Compression::fast(), true);
         // Setting the dictionary of a new deflate stream cannot fail.
@@ -256,10 +256,10 @@ mod tests {
         bytes.extend_from_slice(&data(3, b"hello", true));
         bytes.extend_from_slice(&ping(&[0, 0, 0, 1]));
         for size in [1, 7, bytes.len()] {
-            let mut reader = Reader::new();
+            let mut reader = FrameReader::new();
             let mut frames = Vec::new();
-            for piece in bytes.chunks(size) {
-                reader.push(piece);
+            for chunk in bytes.chunks(size) {
+                reader.push(chunk);
                 while let Some(frame) = reader.next().expect("frames") {
                     frames.push(frame);
                 }
@@ -276,7 +276,7 @@ mod tests {
         #[test]
         fn garbage_breaks_and_never_panics(bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..300)) {
             for prefix in [&[][..], &[0x80, 3, 0, 1, 0, 0, 1, 0]] {
-                let mut reader = Reader::new();
+                let mut reader = FrameReader::new();
                 reader.push(prefix);
                 reader.push(&bytes);
                 while let Ok(Some(_)) = reader.next() {}

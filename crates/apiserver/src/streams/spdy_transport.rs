@@ -15,7 +15,7 @@ pub(super) const WAITING_MAX: usize = 64;
 
 pub(super) type Outgoing = mpsc::Sender<Bytes>;
 
-pub(super) async fn messages(client: Box<dyn Duplex>) -> (BoxStream<'static, Bytes>, Outgoing) {
+pub(super) async fn over_websocket(client: Box<dyn Duplex>) -> (BoxStream<'static, Bytes>, Outgoing) {
     let socket = WebSocketStream::from_raw_socket(client, Role::Server, None).await;
     let (mut sink, stream) = socket.split();
     let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
@@ -39,7 +39,7 @@ pub(super) async fn messages(client: Box<dyn Duplex>) -> (BoxStream<'static, Byt
     (incoming.boxed(), send)
 }
 
-pub(super) fn raw(client: Box<dyn Duplex>) -> (BoxStream<'static, Bytes>, Outgoing) {
+pub(super) fn over_connection(client: Box<dyn Duplex>) -> (BoxStream<'static, Bytes>, Outgoing) {
     let (read, mut write) = tokio::io::split(client);
     let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
     drop(rt::spawn("stream writer", async move {

@@ -2,10 +2,9 @@
 //! identified by its address, and the request contains no credentials.
 use crate::http::request::Duplex;
 use api::status::Status;
-use rustls::ClientConfig;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
-use rustls::{DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,13 +15,13 @@ use tokio_rustls::TlsConnector;
 ///
 /// # Errors
 /// 503 if the handshake fails.
-pub(super) async fn shake(stream: Box<dyn Duplex>, address: &Value) -> Result<Box<dyn Duplex>, Status> {
-    let broken = |why: String| Status::unavailable(format!("error trying to reach service: {why}"));
+pub(super) async fn connect(stream: Box<dyn Duplex>, address: &Value) -> Result<Box<dyn Duplex>, Status> {
+    let broken = |error: String| Status::unavailable(format!("error trying to reach service: {error}"));
     let address = address.as_str().and_then(|address| address.parse().ok());
     let name = ServerName::from(address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)));
-    let connector = TlsConnector::from(CONFIG.clone().map_err(|why| broken(why.to_string()))?);
-    let shaken = connector.connect(name, stream).await.map_err(|why| broken(why.to_string()))?;
-    Ok(Box::new(shaken))
+    let connector = TlsConnector::from(CONFIG.clone().map_err(|error| broken(error.to_string()))?);
+    let stream = connector.connect(name, stream).await.map_err(|error| broken(error.to_string()))?;
+    Ok(Box::new(stream))
 }
 
 /// Shared by all connections.
@@ -30,16 +29,16 @@ static CONFIG: LazyLock<Result<Arc<ClientConfig>, Error>> = LazyLock::new(|| con
 
 fn config() -> Result<ClientConfig, Error> {
     let provider = Arc::new(ring::default_provider());
-    let anyone = Arc::new(Anyone(provider.clone()));
+    let verifier = Arc::new(NoServerVerification(provider.clone()));
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(anyone).with_no_client_auth())
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
 /// Accepts any certificate, but still verifies the handshake signature.
 #[derive(Debug)]
-struct Anyone(Arc<CryptoProvider>);
+struct NoServerVerification(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anyone {
+impl ServerCertVerifier for NoServerVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -4,14 +4,14 @@ use bytes::Bytes;
 use tokio_tungstenite::tungstenite::Message;
 
 #[derive(Clone, Copy)]
-pub(super) enum Coding {
+pub(super) enum ChannelEncoding {
     /// The channel as a byte, then the bytes.
     Binary,
     /// The character `'0' + channel`, then base64.
     Base64,
 }
 
-impl Coding {
+impl ChannelEncoding {
     pub(super) fn of(protocol: &str) -> Self {
         if protocol.contains("base64.") { Self::Base64 } else { Self::Binary }
     }

@@ -30,18 +30,18 @@ pub enum Written {
 }
 
 impl Written {
-    pub(super) fn respond(&self, call: &ResourceRequest, code: u16) -> Result<Response, Status> {
+    pub(super) fn respond(&self, request: &ResourceRequest, code: u16) -> Result<Response, Status> {
         match self {
-            Self::Stored(stored) => object::one(call, code, stored),
-            Self::NotStored(value) => object::answer(call, code, value),
+            Self::Stored(stored) => object::respond(request, code, stored),
+            Self::NotStored(value) => object::respond_value(request, code, value),
         }
     }
 
     /// The object in the version of the request.
     #[must_use]
-    pub fn into_value(self, call: &ResourceRequest) -> Value {
+    pub fn into_value(self, request: &ResourceRequest) -> Value {
         match self {
-            Self::Stored(stored) => object::value(call, &stored),
+            Self::Stored(stored) => object::value(request, &stored),
             Self::NotStored(value) => value,
         }
     }
@@ -49,7 +49,7 @@ impl Written {
 
 /// Stores a new object. If its name was generated and is in use, generates another.
 pub(super) async fn create(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     view: &Arc<View>,
     mut value: Value,
     generated_name: bool,
@@ -58,25 +58,25 @@ pub(super) async fn create(
         if attempt > 1 {
             metadata::generate_name(&mut value);
         }
-        if let Some(stored) = try_create(call, view.clone(), &mut value).await? {
+        if let Some(stored) = try_create(request, view.clone(), &mut value).await? {
             return Ok(stored);
         }
     }
-    Err(already_exists(call, &value))
+    Err(already_exists(request, &value))
 }
 
 /// Makes the checks of `create` on one view and stores nothing.
 pub(super) fn create_dry_run(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     view: &View,
     value: &mut Value,
     generated_name: bool,
 ) -> Result<(), Status> {
-    if !generated_name && view.get_key(&call.key(metadata::text(value, "name"))).is_some() {
-        return Err(already_exists(call, value));
+    if !generated_name && view.get_key(&request.key(metadata::text(value, "name"))).is_some() {
+        return Err(already_exists(request, value));
     }
-    allocate(&AdmissionChain::new(call, view, true, None), value)?;
-    quota::charges(call, view, None, value)?;
+    allocate(&AdmissionChain::new(request, view, true, None), value)?;
+    quota::charges(request, view, None, value)?;
     value["metadata"]["uid"] = Uid(rt::unique()).to_string().into();
     value["metadata"]["creationTimestamp"] = Millis(rt::wall()).rfc3339().into();
     Ok(())
@@ -84,34 +84,34 @@ pub(super) fn create_dry_run(
 
 /// Retries conflicts on allocations and quotas. Returns `None` if the name is in use.
 async fn try_create(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     mut view: Arc<View>,
     value: &mut Value,
 ) -> Result<Option<Arc<Object>>, Status> {
-    let strategy = kinds::strategy(&call.kind);
+    let strategy = kinds::strategy(&request.kind);
     let requested_spec = strategy.allocate.map(|_| value["spec"].clone());
     let (mut linearizable, mut allocation_conflicts, mut quota_conflicts) = (false, 0, 0);
     loop {
         if let Some(spec) = &requested_spec {
             value["spec"] = spec.clone();
         }
-        let allocations = allocate(&AdmissionChain::new(call, &view, false, None), value)?;
-        let charges = match quota::charges(call, &view, None, value) {
+        let allocations = allocate(&AdmissionChain::new(request, &view, false, None), value)?;
+        let charges = match quota::charges(request, &view, None, value) {
             Err(_) if !linearizable => {
                 // This view may be stale: check the quota again on a linearizable read.
-                (view, linearizable) = (consistency::newest(&call.room).await?, true);
+                (view, linearizable) = (consistency::newest(&request.state).await?, true);
                 continue;
             }
-            Err(_) if quota_conflicts < QUOTA_ATTEMPTS && quota::recount(call, &view).await? => {
+            Err(_) if quota_conflicts < QUOTA_ATTEMPTS && quota::recount(request, &view).await? => {
                 quota_conflicts += 1;
-                view = consistency::newest(&call.room).await?;
+                view = consistency::newest(&request.state).await?;
                 continue;
             }
             charges => charges?,
         };
         let (charges, late_charges) = quota::split(charges);
         let name = metadata::text(value, "name");
-        let mut writes = vec![put(call, call.key(name), Condition::Absent, value)?];
+        let mut writes = vec![put(request, request.key(name), Condition::Absent, value)?];
         for allocation in &allocations {
             writes.push(put_new(allocation.key.clone(), &allocation.object)?);
         }
@@ -119,10 +119,10 @@ async fn try_create(
         for (key, initial) in (strategy.initial_objects)(&*view, name) {
             writes.push(put_new(key, &initial)?);
         }
-        let refused = match submit(call, view.revision(), writes).await? {
+        let refused = match submit(request, view.revision(), writes).await? {
             Ok(objects) => {
                 if !late_charges.is_empty() {
-                    let _ = submit(call, view.revision(), late_charges).await?;
+                    let _ = submit(request, view.revision(), late_charges).await?;
                 }
                 let missing = || Status::internal("the log returned no object for a create");
                 return objects.into_iter().next().map(Some).ok_or_else(missing);
@@ -133,11 +133,11 @@ async fn try_create(
         let may_retry = refused.refusal == Refusal::Exists && allocation_conflicts + 1 < DRAW_ATTEMPTS;
         match allocations.into_iter().nth(index) {
             Some(allocation) if allocation.random && may_retry => allocation_conflicts += 1,
-            Some(allocation) => return Err(invalid(&call.kind, name, vec![allocation.conflict])),
+            Some(allocation) => return Err(invalid(&request.kind, name, vec![allocation.conflict])),
             // Another request charged the quota or created one of the initial objects.
             None if quota_conflicts < QUOTA_ATTEMPTS => {
                 quota_conflicts += 1;
-                (view, linearizable) = (consistency::newest(&call.room).await?, true);
+                (view, linearizable) = (consistency::newest(&request.state).await?, true);
             }
             None => return Err(quota::contended()),
         }
@@ -160,12 +160,12 @@ pub(super) struct UpdateAttempt<'a> {
 /// Replaces the object if it is unchanged since it was read; removes it if `new` lacks the last finalizer of a deleted object.
 /// Returns `None` if the caller must read the object again and retry.
 pub(super) async fn update(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     attempt: UpdateAttempt<'_>,
     mut new: Value,
 ) -> Result<Option<Written>, Status> {
     let UpdateAttempt { number, conditional, dry_run, view, current, old } = attempt;
-    let charges = match quota::charges(call, view, Some(old), &new) {
+    let charges = match quota::charges(request, view, Some(old), &new) {
         // The first view may be stale: check the quota again on a linearizable read.
         Err(_) if number == 1 => return Ok(None),
         charges => charges?,
@@ -176,61 +176,67 @@ pub(super) async fn update(
     let key = current.key.clone();
     let condition =
         if injected(Bug::PatchesBlindly) { Condition::Exists } else { Condition::Revision(current.revision) };
-    let removes = metadata::can_be_removed(&call.kind, &new);
+    let removes = metadata::can_be_removed(&request.kind, &new);
     let mut writes = if removes {
-        remove(call, view, key, condition, old)
+        remove(request, view, key, condition, old)
     } else {
-        replace(call, view, key, condition, old, &mut new)?
+        replace(request, view, key, condition, old, &mut new)?
     };
     let first_charge = writes.len();
     if !removes {
         writes.extend(charges);
     }
-    match submit(call, view.revision(), writes).await? {
+    match submit(request, view.revision(), writes).await? {
         Ok(_) if removes => {
             new["metadata"]["resourceVersion"] = current.revision.to_string().into();
             Ok(Some(Written::NotStored(new)))
         }
         Ok(objects) => Ok(Some(Written::Stored(objects.into_iter().next().unwrap_or(current)))),
-        Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => Err(call.not_found()),
+        Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => Err(request.not_found()),
         // Only a quota changed, so even a conditional update may be retried.
         Err(refused) if refused.write >= first_charge && number < QUOTA_ATTEMPTS => Ok(None),
         Err(refused) if refused.write >= first_charge => Err(quota::contended()),
-        Err(_) if conditional || number >= WRITE_ATTEMPTS => Err(call.conflict(MODIFIED)),
+        Err(_) if conditional || number >= WRITE_ATTEMPTS => Err(request.conflict(MODIFIED)),
         Err(_) => Ok(None),
     }
 }
 
 /// The writes that store `new`, record its new allocations and release those that only `old` has.
 fn replace(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     view: &View,
     key: Key,
     condition: Condition,
     old: &Value,
     new: &mut Value,
 ) -> Result<Vec<Write>, Status> {
-    if !call.target.subresource.is_empty() {
-        return Ok(vec![put(call, key, condition, new)?]);
+    if !request.target.subresource.is_empty() {
+        return Ok(vec![put(request, key, condition, new)?]);
     }
-    let allocations = allocate(&AdmissionChain::new(call, view, false, Some(old)), new)?;
-    let mut writes = vec![put(call, key, condition, new)?];
+    let allocations = allocate(&AdmissionChain::new(request, view, false, Some(old)), new)?;
+    let mut writes = vec![put(request, key, condition, new)?];
     for allocation in allocations {
         writes.push(put_new(allocation.key, &allocation.object)?);
     }
-    let kept = (kinds::strategy(&call.kind).allocated_keys)(new);
-    writes.extend(release(call, view, old).filter(|write| !kept.contains(&write.key)));
+    let kept = (kinds::strategy(&request.kind).allocated_keys)(new);
+    writes.extend(release(request, view, old).filter(|write| !kept.contains(&write.key)));
     Ok(writes)
 }
 
 /// The writes that remove `old` and release its allocations.
-pub(super) fn remove(call: &ResourceRequest, view: &View, key: Key, condition: Condition, old: &Value) -> Vec<Write> {
-    std::iter::once(Write { key, condition, change: Change::Delete }).chain(release(call, view, old)).collect()
+pub(super) fn remove(
+    request: &ResourceRequest,
+    view: &View,
+    key: Key,
+    condition: Condition,
+    old: &Value,
+) -> Vec<Write> {
+    std::iter::once(Write { key, condition, change: Change::Delete }).chain(release(request, view, old)).collect()
 }
 
 /// The write that stores `value` in its storage version. Fails with 413 if it is too large.
-pub(super) fn put(call: &ResourceRequest, key: Key, condition: Condition, value: &Value) -> Result<Write, Status> {
-    match kinds::body(&call.kind.resource, &kinds::to_storage(&call.kind, value)) {
+pub(super) fn put(request: &ResourceRequest, key: Key, condition: Condition, value: &Value) -> Result<Write, Status> {
+    match kinds::body(&request.kind.resource, &kinds::to_storage(&request.kind, value)) {
         Ok(body) => Ok(Write { key, condition, change: Change::Put(body) }),
         Err(error @ BodyError::TooLarge(_)) => Err(Status::new(413, "RequestEntityTooLarge", error.to_string())),
         Err(error) => Err(Status::bad_request(error.to_string())),
@@ -244,15 +250,16 @@ fn put_new(key: Key, value: &Value) -> Result<Write, Status> {
 }
 
 fn allocate(admission: &AdmissionChain<'_>, value: &mut Value) -> Result<Vec<Allocation>, Status> {
-    let Some(allocate) = kinds::strategy(&admission.call.kind).allocate else { return Ok(Vec::new()) };
+    let Some(allocate) = kinds::strategy(&admission.request.kind).allocate else { return Ok(Vec::new()) };
     admission.run(|admission, value| allocate(admission, value, rt::random), value)
 }
 
-fn release(call: &ResourceRequest, view: &View, old: &Value) -> impl Iterator<Item = Write> {
-    let keys = (kinds::strategy(&call.kind).allocated_keys)(old).into_iter().filter(|key| view.get_key(key).is_some());
+fn release(request: &ResourceRequest, view: &View, old: &Value) -> impl Iterator<Item = Write> {
+    let keys =
+        (kinds::strategy(&request.kind).allocated_keys)(old).into_iter().filter(|key| view.get_key(key).is_some());
     keys.map(|key| Write { key, condition: Condition::Exists, change: Change::Delete })
 }
 
-fn already_exists(call: &ResourceRequest, value: &Value) -> Status {
-    Status::already_exists(&call.kind.group, &call.kind.plural, metadata::text(value, "name"))
+fn already_exists(request: &ResourceRequest, value: &Value) -> Status {
+    Status::already_exists(&request.kind.group, &request.kind.plural, metadata::text(value, "name"))
 }

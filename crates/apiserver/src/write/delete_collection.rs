@@ -2,7 +2,7 @@
 use crate::http::request::Response;
 use crate::limits::{DELETE_BATCH, DELETE_BATCH_BYTES, WRITE_ATTEMPTS};
 use crate::read::consistency;
-use crate::read::list::{answered, page};
+use crate::read::list::{page, respond};
 use crate::read::selection::Selection;
 use crate::request::options::{DeleteOptions, list_options};
 use crate::request::resource::ResourceRequest;
@@ -15,20 +15,20 @@ use std::sync::Arc;
 
 /// # Errors
 /// As list and delete. Objects that were deleted before an error stay deleted.
-pub async fn delete_collection(call: &ResourceRequest) -> Result<Response, Status> {
-    let options = deletion::read_options(call)?;
-    let list = list_options(&call.query, false)?;
-    let selection = Selection::new(call, &list)?;
+pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, Status> {
+    let options = deletion::read_options(request)?;
+    let list = list_options(&request.query, false)?;
+    let selection = Selection::new(request, &list)?;
     // With a limit, only the page that a list would return is deleted.
-    let mut objects = page(call, &list, &selection).await?.objects;
+    let mut objects = page(request, &list, &selection).await?.objects;
     objects.truncate(list.limit.unwrap_or(usize::MAX));
     if !options.dry_run {
         for batch in batches(&objects, |object| object.bytes.len()) {
-            delete_batch(call, &options, batch).await?;
+            delete_batch(request, &options, batch).await?;
         }
     }
-    let meta = json!({"resourceVersion": call.room.member().view().revision().to_string()});
-    answered(call, meta, objects).await
+    let meta = json!({"resourceVersion": request.state.member().view().revision().to_string()});
+    respond(request, meta, objects).await
 }
 
 /// Splits the objects into batches that fit one command, even if every object must be rewritten with a deletion
@@ -52,20 +52,20 @@ fn batches<T>(objects: &[T], size: impl Fn(&T) -> usize) -> Vec<&[T]> {
 }
 
 /// Deletes a batch in one command. After a conflict, retries with the objects that still exist.
-async fn delete_batch(call: &ResourceRequest, options: &DeleteOptions, batch: &[Arc<Object>]) -> Result<(), Status> {
+async fn delete_batch(request: &ResourceRequest, options: &DeleteOptions, batch: &[Arc<Object>]) -> Result<(), Status> {
     for _ in 0..WRITE_ATTEMPTS {
-        let view = consistency::newest(&call.room).await?;
+        let view = consistency::newest(&request.state).await?;
         let mut writes = Vec::with_capacity(batch.len());
         for object in batch {
             // Skip an object that was recreated under the same name.
             let Some(current) = view.get_key(&object.key).filter(|current| current.uid == object.uid) else { continue };
-            writes.extend(deletion::plan(call, &view, options, current)?.into_writes(call, current)?);
+            writes.extend(deletion::plan(request, &view, options, current)?.into_writes(request, current)?);
         }
-        if writes.is_empty() || submit(call, view.revision(), writes).await?.is_ok() {
+        if writes.is_empty() || submit(request, view.revision(), writes).await?.is_ok() {
             return Ok(());
         }
     }
-    Err(call.conflict(crate::request::resource::MODIFIED))
+    Err(request.conflict(crate::request::resource::MODIFIED))
 }
 
 #[cfg(test)]

@@ -34,11 +34,11 @@ pub enum DeleteOutcome {
 impl DeleteOutcome {
     /// # Errors
     /// 413 if the marked object is too large.
-    pub fn into_writes(self, call: &ResourceRequest, current: &Object) -> Result<Vec<Write>, Status> {
+    pub fn into_writes(self, request: &ResourceRequest, current: &Object) -> Result<Vec<Write>, Status> {
         Ok(match self {
             Self::Unchanged => Vec::new(),
             Self::Marked(value) => {
-                vec![commit::put(call, current.key.clone(), Condition::Revision(current.revision), &value)?]
+                vec![commit::put(request, current.key.clone(), Condition::Revision(current.revision), &value)?]
             }
             Self::Removed(writes) => writes,
         })
@@ -49,17 +49,17 @@ impl DeleteOutcome {
 ///
 /// # Errors
 /// 400, 413 or 415 for the body, 422 for values out of range.
-pub fn read_options(call: &ResourceRequest) -> Result<DeleteOptions, Status> {
+pub fn read_options(request: &ResourceRequest) -> Result<DeleteOptions, Status> {
     // Kubernetes also ignores unknown fields of options.
-    let decoded = decode::message(&call.request, DELETE_OPTIONS, FieldValidation::Ignore)?;
-    delete_options(&call.query, decoded.map(|decoded| decoded.value).as_ref())
+    let decoded = decode::message(&request.http, DELETE_OPTIONS, FieldValidation::Ignore)?;
+    delete_options(&request.query, decoded.map(|decoded| decoded.value).as_ref())
 }
 
 /// # Errors
 /// 409 if the `uid` or `resourceVersion` of the options differs from the object's.
-pub fn check_preconditions(call: &ResourceRequest, options: &DeleteOptions, current: &Object) -> Result<(), Status> {
-    let kind = &call.kind;
-    let conflict = |reason: String| Status::conflict(&kind.group, &kind.kind, &call.target.name, &reason);
+pub fn check_preconditions(request: &ResourceRequest, options: &DeleteOptions, current: &Object) -> Result<(), Status> {
+    let kind = &request.kind;
+    let conflict = |reason: String| Status::conflict(&kind.group, &kind.kind, &request.target.name, &reason);
     if let Some(uid) = options.uid.as_ref().filter(|uid| **uid != current.uid.to_string()) {
         return Err(conflict(format!(
             "the UID in the precondition ({uid}) does not match the UID in record ({}). The object might have been deleted and then recreated",
@@ -82,19 +82,19 @@ pub fn check_preconditions(call: &ResourceRequest, options: &DeleteOptions, curr
 /// # Errors
 /// 403 from an admission plug-in, 400 for an object with damaged metadata.
 pub fn plan(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     view: &View,
     options: &DeleteOptions,
     current: &Object,
 ) -> Result<DeleteOutcome, Status> {
-    let strategy = &kinds::strategy(&call.kind).delete;
-    let old = object::value(call, current);
+    let strategy = &kinds::strategy(&request.kind).delete;
+    let old = object::value(request, current);
     // For admission, an eviction is the creation of an Eviction.
-    let operation = if call.target.subresource == "eviction" { Operation::Create } else { Operation::Delete };
-    AdmissionChain { call, view, operation, dry_run: options.dry_run, old: Some(&old) }.validate(&old)?;
+    let operation = if request.target.subresource == "eviction" { Operation::Create } else { Operation::Delete };
+    AdmissionChain { request, view, operation, dry_run: options.dry_run, old: Some(&old) }.validate(&old)?;
 
     let mut new = old.clone();
-    let meta = metadata::fields_mut(&call.kind, &mut new)?;
+    let meta = metadata::fields_mut(&request.kind, &mut new)?;
     let orphans = strategy.orphans_by_default && !has_propagation_finalizer(meta);
     set_propagation_finalizer(meta, options.propagation.or(orphans.then_some(DeletionPropagation::Orphan)));
     let has_finalizers = meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
@@ -102,7 +102,7 @@ pub fn plan(
     let grace_seconds = (strategy.grace_seconds)(&old, options.grace_seconds);
     if grace_seconds == 0 && !blocked {
         let condition = Condition::Revision(current.revision);
-        return Ok(DeleteOutcome::Removed(commit::remove(call, view, current.key.clone(), condition, &old)));
+        return Ok(DeleteOutcome::Removed(commit::remove(request, view, current.key.clone(), condition, &old)));
     }
 
     let shortens_grace =
@@ -148,21 +148,22 @@ pub(super) fn pending_code(options: &DeleteOptions) -> u16 {
 
 /// Responds with a Status if the object was removed and its kind does not return the object.
 pub(super) fn respond(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     options: &DeleteOptions,
     object: &Arc<Object>,
     removed: bool,
 ) -> Result<Response, Status> {
     if !removed {
-        return object::one(call, pending_code(options), object);
+        return object::respond(request, pending_code(options), object);
     }
-    if call.kind.delete_returns == DeleteReturns::Object {
-        return object::one(call, 200, object);
+    if request.kind.delete_returns == DeleteReturns::Object {
+        return object::respond(request, 200, object);
     }
-    let mut details = json!({"name": call.target.name, "kind": &*call.kind.plural, "uid": object.uid.to_string()});
-    if !call.kind.group.is_empty() {
-        details["group"] = (*call.kind.group).into();
+    let mut details =
+        json!({"name": request.target.name, "kind": &*request.kind.plural, "uid": object.uid.to_string()});
+    if !request.kind.group.is_empty() {
+        details["group"] = (*request.kind.group).into();
     }
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
-    object::plain(call.form, 200, &status)
+    object::respond_unconverted(request.format, 200, &status)
 }

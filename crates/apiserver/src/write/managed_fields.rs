@@ -12,44 +12,44 @@ use serde_json::Value;
 /// # Errors
 /// 409 that names the fields of other managers.
 pub fn apply(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     old: Option<&Value>,
     requested: &Value,
     options: &WriteOptions,
 ) -> Result<Value, Status> {
     let mut requested = requested.clone();
-    let status = call.target.subresource == "status";
+    let status = request.target.subresource == "status";
     if let Some(fields) = requested.as_object_mut() {
         fields.retain(|name, _| match name.as_str() {
             "apiVersion" | "kind" | "metadata" => true,
-            "status" => status || call.kind.subresource("status").is_none(),
+            "status" => status || request.kind.subresource("status").is_none(),
             _ => !status,
         });
     }
     if status
-        && !api::kinds::strategy(&call.kind).subresource("status").metadata.contains(&"labels")
+        && !api::kinds::strategy(&request.kind).subresource("status").metadata.contains(&"labels")
         && let Some(meta) = requested.get_mut("metadata").and_then(Value::as_object_mut)
     {
         meta.remove("labels");
     }
     api::server_side_apply::apply(
-        SchemaPath::of(&call.kind),
+        SchemaPath::of(&request.kind),
         old,
         &requested,
-        field_manager(call, options, &call.kind.api_version(), &now()),
+        field_manager(request, options, &request.kind.api_version(), &now()),
     )
 }
 
 /// Records in `new` the fields that a write other than apply has set.
-pub fn update(call: &ResourceRequest, old: Option<&Value>, new: &mut Value, options: &WriteOptions) {
+pub fn update(request: &ResourceRequest, old: Option<&Value>, new: &mut Value, options: &WriteOptions) {
     // The creator does not own the status if that is a subresource.
-    let unowned = old.is_none() && call.kind.subresource("status").is_some();
+    let unowned = old.is_none() && request.kind.subresource("status").is_some();
     let status = new.as_object_mut().filter(|_| unowned).and_then(|new| new.remove("status"));
     api::server_side_apply::note(
-        SchemaPath::of(&call.kind),
+        SchemaPath::of(&request.kind),
         old,
         new,
-        field_manager(call, options, &call.kind.api_version(), &now()),
+        field_manager(request, options, &request.kind.api_version(), &now()),
     );
     if let Some(status) = status {
         new["status"] = status;
@@ -61,15 +61,15 @@ fn now() -> String {
 }
 
 fn field_manager<'a>(
-    call: &'a ResourceRequest,
+    request: &'a ResourceRequest,
     options: &'a WriteOptions,
     api_version: &'a str,
     time: &'a str,
 ) -> FieldManager<'a> {
     FieldManager {
-        name: call.manager(&options.manager),
+        name: request.manager(&options.manager),
         api_version,
-        subresource: &call.target.subresource,
+        subresource: &request.target.subresource,
         time,
         force: options.force,
     }

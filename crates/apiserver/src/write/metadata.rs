@@ -73,9 +73,9 @@ pub fn check_type_meta(kind: &Kind, value: &mut Value) -> Result<(), Status> {
 ///
 /// # Errors
 /// 400 if the body names another namespace.
-pub fn set_namespace(call: &ResourceRequest, value: &mut Value) -> Result<(), Status> {
-    let namespace = call.target.namespace.as_str();
-    let meta = fields_mut(&call.kind, value)?;
+pub fn set_namespace(request: &ResourceRequest, value: &mut Value) -> Result<(), Status> {
+    let namespace = request.target.namespace.as_str();
+    let meta = fields_mut(&request.kind, value)?;
     match meta.get("namespace").and_then(Value::as_str).unwrap_or_default() {
         "" => {}
         have if have == namespace => {}
@@ -96,8 +96,8 @@ pub fn set_namespace(call: &ResourceRequest, value: &mut Value) -> Result<(), St
 
 /// # Errors
 /// 400 if the object's name is not that of the URL.
-pub fn check_name(call: &ResourceRequest, value: &Value) -> Result<(), Status> {
-    let (name, in_url) = (text(value, "name"), &call.target.name);
+pub fn check_name(request: &ResourceRequest, value: &Value) -> Result<(), Status> {
+    let (name, in_url) = (text(value, "name"), &request.target.name);
     if name == in_url {
         return Ok(());
     }
@@ -106,11 +106,11 @@ pub fn check_name(call: &ResourceRequest, value: &Value) -> Result<(), Status> {
 
 /// # Errors
 /// 400 if the body of a PUT has no name.
-pub fn require_name(call: &ResourceRequest, value: &Value) -> Result<(), Status> {
+pub fn require_name(request: &ResourceRequest, value: &Value) -> Result<(), Status> {
     if !text(value, "name").is_empty() {
         return Ok(());
     }
-    let in_url = &call.target.name;
+    let in_url = &request.target.name;
     let message = format!("the name of the object ({in_url} based on URL) was undeterminable: name must be provided");
     Err(Status::bad_request(message))
 }
@@ -243,51 +243,51 @@ pub fn check_no_new_finalizers(kind: &Kind, old: &Value, new: &Value) -> Result<
 }
 
 /// The object's key in Kubernetes' etcd, which one error message contains.
-fn etcd_key(call: &ResourceRequest) -> String {
-    let group = if call.kind.custom() { format!("{}/", call.kind.group) } else { String::new() };
-    let namespace = match call.target.namespace.as_str() {
+fn etcd_key(request: &ResourceRequest) -> String {
+    let group = if request.kind.custom() { format!("{}/", request.kind.group) } else { String::new() };
+    let namespace = match request.target.namespace.as_str() {
         "" => String::new(),
         namespace => format!("{namespace}/"),
     };
-    format!("/registry/{group}{}/{namespace}{}", call.kind.plural, call.target.name)
+    format!("/registry/{group}{}/{namespace}{}", request.kind.plural, request.target.name)
 }
 
 /// Treats the `uid` and `resourceVersion` of a body as preconditions on the stored object.
 ///
 /// # Errors
 /// 409 if one differs, 400 if the `resourceVersion` is not a number.
-pub fn check_preconditions(call: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
+pub fn check_preconditions(request: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
     let uid = text(body, "uid");
     if !uid.is_empty() && uid != current.uid.to_string() {
         let reason = format!(
             "StorageError: invalid object, Code: 4, Key: {}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID \
              in precondition: {uid}, UID in object meta: {}",
-            etcd_key(call),
+            etcd_key(request),
             current.uid
         );
-        return Err(call.conflict(&reason));
+        return Err(request.conflict(&reason));
     }
-    check_resource_version(call, current, body)
+    check_resource_version(request, current, body)
 }
 
 /// As `check_preconditions`, for a patch: a different `uid` is an attempt to change an immutable field.
 ///
 /// # Errors
 /// 422 if the `uid` would change; 409 and 400 as `check_preconditions`.
-pub fn check_uid_unchanged(call: &ResourceRequest, current: &Object, patched: &Value) -> Result<(), Status> {
+pub fn check_uid_unchanged(request: &ResourceRequest, current: &Object, patched: &Value) -> Result<(), Status> {
     let uid = text(patched, "uid");
     if !uid.is_empty() && uid != current.uid.to_string() {
         let message = format!("Invalid value: {uid:?}: field is immutable");
         let cause = Cause { reason: "FieldValueInvalid", message, field: "metadata.uid".into() };
-        return Err(invalid(&call.kind, &call.target.name, vec![cause]));
+        return Err(invalid(&request.kind, &request.target.name, vec![cause]));
     }
-    check_resource_version(call, current, patched)
+    check_resource_version(request, current, patched)
 }
 
-fn check_resource_version(call: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
+fn check_resource_version(request: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
     let version = text(body, "resourceVersion");
     if !version.is_empty() && crate::request::options::revision(version)? != current.revision {
-        return Err(call.conflict(crate::request::resource::MODIFIED));
+        return Err(request.conflict(crate::request::resource::MODIFIED));
     }
     Ok(())
 }

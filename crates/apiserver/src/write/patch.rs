@@ -1,6 +1,6 @@
 //! Reads, checks and applies the four patch types: JSON patch, merge patch, strategic merge patch and apply.
 use crate::encoding::decode;
-use crate::encoding::negotiation::{Body, Patch, media};
+use crate::encoding::negotiation::{BodyFormat, PatchType, media};
 use crate::request::options::{FieldValidation, WriteOptions, invalid, write_options};
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
@@ -20,7 +20,7 @@ const CUSTOM_KIND_TYPES: &str =
 
 /// The body and the options of a PATCH.
 pub struct PatchRequest {
-    pub patch_type: Patch,
+    pub patch_type: PatchType,
     pub document: Value,
     pub options: WriteOptions,
     /// The duplicate fields of `document`.
@@ -41,45 +41,46 @@ impl PatchRequest {
     /// Also returns the warnings about unknown and duplicate fields.
     pub(super) fn patch_object(
         &self,
-        call: &ResourceRequest,
+        request: &ResourceRequest,
         current: &Object,
         old: &Value,
     ) -> Result<(Value, Vec<String>), Status> {
-        let mut new = apply(&call.kind, self.patch_type, old, &self.document)?;
-        metadata::check_type_meta(&call.kind, &mut new)?;
-        metadata::set_namespace(call, &mut new)?;
-        metadata::check_name(call, &new)?;
-        metadata::check_uid_unchanged(call, current, &new)?;
-        let unknown = schema::read_fields(&call.kind, &mut new)
+        let mut new = apply(&request.kind, self.patch_type, old, &self.document)?;
+        metadata::check_type_meta(&request.kind, &mut new)?;
+        metadata::set_namespace(request, &mut new)?;
+        metadata::check_name(request, &new)?;
+        metadata::check_uid_unchanged(request, current, &new)?;
+        let unknown = schema::read_fields(&request.kind, &mut new)
             .map_err(|error| invalid_patch(self.patch_type, &self.document, &new, &error))?;
         let mut field_errors = self.duplicates.clone();
         field_errors.extend(unknown.into_iter().map(|path| format!("unknown field \"{path}\"")));
-        Ok((new, decode::apply_field_validation(&call.kind, self.options.validation, field_errors)?))
+        Ok((new, decode::apply_field_validation(&request.kind, self.options.validation, field_errors)?))
     }
 
     /// Checks the configuration of a server-side apply and completes its name and namespace. Returns warnings about duplicate keys.
-    pub(super) fn check_configuration(&mut self, call: &ResourceRequest) -> Result<Vec<String>, Status> {
+    pub(super) fn check_configuration(&mut self, request: &ResourceRequest) -> Result<Vec<String>, Status> {
         let configuration = &mut self.document;
-        let (version, expected) = (configuration["apiVersion"].as_str().unwrap_or_default(), call.kind.api_version());
+        let (version, expected) =
+            (configuration["apiVersion"].as_str().unwrap_or_default(), request.kind.api_version());
         if version != expected {
             let message = "Incorrect version specified in apply patch. Specified patch version: ";
             return Err(Status::bad_request(format!("{message}{version}, expected: {expected}")));
         }
-        metadata::check_type_meta(&call.kind, configuration)?;
-        metadata::set_namespace(call, configuration)?;
-        let meta = metadata::fields_mut(&call.kind, configuration)?;
+        metadata::check_type_meta(&request.kind, configuration)?;
+        metadata::set_namespace(request, configuration)?;
+        let meta = metadata::fields_mut(&request.kind, configuration)?;
         if meta.get("managedFields").is_some_and(|fields| !fields.is_null()) {
             return Err(Status::bad_request("metadata.managedFields must be nil"));
         }
-        meta.entry("name").or_insert_with(|| call.target.name.as_str().into());
-        metadata::check_name(call, configuration)?;
-        let unknown = schema::unknown_fields(&call.kind, configuration)?;
+        meta.entry("name").or_insert_with(|| request.target.name.as_str().into());
+        metadata::check_name(request, configuration)?;
+        let unknown = schema::unknown_fields(&request.kind, configuration)?;
         if !unknown.is_empty() {
-            return Err(undeclared_fields(call, &unknown));
+            return Err(undeclared_fields(request, &unknown));
         }
-        api::server_side_apply::check(SchemaPath::of(&call.kind), configuration)
-            .map_err(|error| schema_mismatch(call, &error))?;
-        report_duplicates(&self.options, &self.duplicates, &call.request.body)
+        api::server_side_apply::check(SchemaPath::of(&request.kind), configuration)
+            .map_err(|error| schema_mismatch(request, &error))?;
+        report_duplicates(&self.options, &self.duplicates, &request.http.body)
     }
 }
 
@@ -87,9 +88,9 @@ impl PatchRequest {
 ///
 /// # Errors
 /// 415 for an unknown patch type, 400 for a malformed patch, 422 for invalid options.
-pub async fn read(call: &ResourceRequest) -> Result<PatchRequest, Status> {
+pub async fn read(request: &ResourceRequest) -> Result<PatchRequest, Status> {
     let unsupported = || {
-        if call.kind.custom() {
+        if request.kind.custom() {
             let message = format!(
                 "the body of the request was in an unknown format - accepted media types include: {CUSTOM_KIND_TYPES}"
             );
@@ -97,17 +98,17 @@ pub async fn read(call: &ResourceRequest) -> Result<PatchRequest, Status> {
         }
         Status::new(415, "UnsupportedMediaType", "415: Unsupported Media Type").detailed()
     };
-    let patch_type = match media(call.request.header(CONTENT_TYPE)) {
-        "application/json-patch+json" => Patch::Json,
-        "application/merge-patch+json" => Patch::Merge,
+    let patch_type = match media(request.http.header(CONTENT_TYPE)) {
+        "application/json-patch+json" => PatchType::Json,
+        "application/merge-patch+json" => PatchType::Merge,
         // A custom kind has no merge keys for a strategic merge patch.
-        "application/strategic-merge-patch+json" if !call.kind.custom() => Patch::Strategic,
-        "application/apply-patch+yaml" => Patch::Apply,
+        "application/strategic-merge-patch+json" if !request.kind.custom() => PatchType::Strategic,
+        "application/apply-patch+yaml" => PatchType::Apply,
         _ => return Err(unsupported()),
     };
-    let mut options = write_options("PatchOptions", &call.query)?;
-    options.applies = patch_type == Patch::Apply;
-    if patch_type != Patch::Apply && call.query.has("force") {
+    let mut options = write_options("PatchOptions", &request.query)?;
+    options.applies = patch_type == PatchType::Apply;
+    if patch_type != PatchType::Apply && request.query.has("force") {
         return Err(invalid(
             "PatchOptions",
             "force",
@@ -115,7 +116,7 @@ pub async fn read(call: &ResourceRequest) -> Result<PatchRequest, Status> {
             "Forbidden: may not be specified for non-apply patch",
         ));
     }
-    if patch_type == Patch::Apply && options.manager.is_empty() {
+    if patch_type == PatchType::Apply && options.manager.is_empty() {
         return Err(invalid(
             "PatchOptions",
             "fieldManager",
@@ -123,15 +124,15 @@ pub async fn read(call: &ResourceRequest) -> Result<PatchRequest, Status> {
             "Required value: is required for apply patch",
         ));
     }
-    let form = if patch_type == Patch::Apply { Body::Yaml } else { Body::Json };
+    let form = if patch_type == PatchType::Apply { BodyFormat::Yaml } else { BodyFormat::Json };
     let decoded =
-        decode::decode_blocking(form, &call.request.body, move |bytes| decode_patch(patch_type, bytes)).await?;
+        decode::decode_blocking(form, &request.http.body, move |bytes| decode_patch(patch_type, bytes)).await?;
     let (patch, duplicates) = decoded;
-    let fits = if patch_type == Patch::Json { patch.is_array() } else { patch.is_object() };
+    let fits = if patch_type == PatchType::Json { patch.is_array() } else { patch.is_object() };
     if fits {
         return Ok(PatchRequest { patch_type, document: patch, options, duplicates });
     }
-    let want = if patch_type == Patch::Json { "a list of operations" } else { "an object" };
+    let want = if patch_type == PatchType::Json { "a list of operations" } else { "an object" };
     Err(Status::bad_request(format!("error decoding patch: it must be {want}")))
 }
 
@@ -139,23 +140,23 @@ pub async fn read(call: &ResourceRequest) -> Result<PatchRequest, Status> {
 ///
 /// # Errors
 /// 400 for a malformed patch, 422 for a patch that cannot be applied.
-fn apply(kind: &Kind, patch_type: Patch, old: &Value, patch: &Value) -> Result<Value, Status> {
+fn apply(kind: &Kind, patch_type: PatchType, old: &Value, patch: &Value) -> Result<Value, Status> {
     match (patch_type, kind.message().and_then(structure::message)) {
-        (Patch::Json, _) => api::patch::json::apply(old, patch),
-        (Patch::Strategic, Some(message)) => api::patch::strategic::apply(message, old, patch),
+        (PatchType::Json, _) => api::patch::json::apply(old, patch),
+        (PatchType::Strategic, Some(message)) => api::patch::strategic::apply(message, old, patch),
         _ => api::patch::merge::apply(old, patch),
     }
 }
 
 /// Parses a patch. Also returns its duplicate fields.
-fn decode_patch(patch_type: Patch, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
-    let prefix = if patch_type == Patch::Merge { "error decoding patch: " } else { "" };
-    if patch_type == Patch::Apply {
-        return decode::parse(Body::Yaml, bytes);
+fn decode_patch(patch_type: PatchType, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
+    let prefix = if patch_type == PatchType::Merge { "error decoding patch: " } else { "" };
+    if patch_type == PatchType::Apply {
+        return decode::parse(BodyFormat::Yaml, bytes);
     }
     let parsed = json::read(bytes).map_err(|reason| Status::bad_request(format!("{prefix}{reason}")))?;
     let (fits, found, requested) = match patch_type {
-        Patch::Json => {
+        PatchType::Json => {
             let found = if parsed.value.is_object() { Some("object") } else { decode::go_type_name(&parsed.value) };
             (parsed.value.is_array(), found, "jsonpatch.Patch")
         }
@@ -170,8 +171,8 @@ fn decode_patch(patch_type: Patch, bytes: &[u8]) -> Result<(Value, Vec<String>),
 }
 
 /// The 422 for a patch whose result is not an object of its kind.
-fn invalid_patch(patch_type: Patch, patch: &Value, patched: &Value, reason: &str) -> Status {
-    let shown = if patch_type == Patch::Strategic { go::plain(patch) } else { patched.to_string() };
+fn invalid_patch(patch_type: PatchType, patch: &Value, patched: &Value, reason: &str) -> Status {
+    let shown = if patch_type == PatchType::Strategic { go::plain(patch) } else { patched.to_string() };
     let message = format!("Invalid value: {}: {reason}", go::quoted(&shown));
     let mut status = Status::new(422, "Invalid", format!(" \"\" is invalid: patch: {message}")).detailed();
     status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: "patch".into() }];
@@ -179,15 +180,15 @@ fn invalid_patch(patch_type: Patch, patch: &Value, patched: &Value, reason: &str
 }
 
 /// Apply rejects unknown fields whatever `fieldValidation` says, because no manager could own them.
-fn undeclared_fields(call: &ResourceRequest, unknown: &[String]) -> Status {
+fn undeclared_fields(request: &ResourceRequest, unknown: &[String]) -> Status {
     let detail: Vec<String> = unknown.iter().map(|path| format!(".{path}: field not declared in schema")).collect();
     let detail = if detail.len() == 1 { detail.concat() } else { format!("errors:\n  {}", detail.join("\n  ")) };
-    schema_mismatch(call, &detail)
+    schema_mismatch(request, &detail)
 }
 
 /// The error for an applied configuration that does not match the schema.
-fn schema_mismatch(call: &ResourceRequest, detail: &str) -> Status {
-    let (target, kind) = (&call.target, &call.kind);
+fn schema_mismatch(request: &ResourceRequest, detail: &str) -> Status {
+    let (target, kind) = (&request.target, &request.kind);
     let what = format!("{}/{}; {}/{}, Kind={}", target.namespace, target.name, kind.group, kind.version, kind.kind);
     Status::new(500, "", format!("failed to create typed patch object ({what}): {detail}"))
 }

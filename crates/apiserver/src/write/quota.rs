@@ -16,8 +16,8 @@ use store::view::View;
 ///
 /// # Errors
 /// 403 that names the exceeded quota.
-pub fn charges(call: &ResourceRequest, view: &View, old: Option<&Value>, new: &Value) -> Result<Vec<Write>, Status> {
-    let namespace = call.target.namespace.as_str();
+pub fn charges(request: &ResourceRequest, view: &View, old: Option<&Value>, new: &Value) -> Result<Vec<Write>, Status> {
+    let namespace = request.target.namespace.as_str();
     if namespace.is_empty() {
         return Ok(Vec::new());
     }
@@ -25,10 +25,11 @@ pub fn charges(call: &ResourceRequest, view: &View, old: Option<&Value>, new: &V
     if quotas.is_empty() {
         return Ok(Vec::new());
     }
-    let charged = ChargedObject { resource: &call.kind.resource, old, new };
+    let charged = ChargedObject { resource: &request.kind.resource, old, new };
     let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
-    charge(&quotas, &[charged], &list)
-        .map_err(|reason| Status::forbidden(&call.kind.group, &call.kind.plural, metadata::text(new, "name"), &reason))
+    charge(&quotas, &[charged], &list).map_err(|reason| {
+        Status::forbidden(&request.kind.group, &request.kind.plural, metadata::text(new, "name"), &reason)
+    })
 }
 
 /// Releases the usage of objects that were deleted since the last count, in a separate command. Returns whether there
@@ -36,8 +37,8 @@ pub fn charges(call: &ResourceRequest, view: &View, old: Option<&Value>, new: &V
 ///
 /// # Errors
 /// As `submit`.
-pub async fn recount(call: &ResourceRequest, view: &View) -> Result<bool, Status> {
-    let namespace = call.target.namespace.as_str();
+pub async fn recount(request: &ResourceRequest, view: &View) -> Result<bool, Status> {
+    let namespace = request.target.namespace.as_str();
     let quotas: Vec<Arc<Object>> = view.list(RESOURCE, Some(namespace)).cloned().collect();
     let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
     let writes = api::quota::recount(&quotas, &list);
@@ -45,7 +46,7 @@ pub async fn recount(call: &ResourceRequest, view: &View) -> Result<bool, Status
         return Ok(false);
     }
     // A conflict does no harm: the caller reads the quotas again.
-    let _ = submit(call, view.revision(), writes).await?;
+    let _ = submit(request, view.revision(), writes).await?;
     Ok(true)
 }
 

@@ -22,20 +22,20 @@ pub struct RefusedWrite {
 /// # Errors
 /// 503, 504 or 413 if there is no outcome.
 pub async fn submit(
-    call: &ResourceRequest,
+    request: &ResourceRequest,
     read: Revision,
     writes: Vec<Write>,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
     let command = Command {
         id: CommandId(rt::unique()),
-        actor: call.user.name.clone(),
-        agent: call.agent().into(),
+        actor: request.user.name.clone(),
+        agent: request.agent().into(),
         cause: Revision(0),
         read,
-        note: call.origin.note(),
+        note: request.origin.note(),
         writes,
     };
-    submit_command(&call.room, command).await
+    submit_command(&request.state, command).await
 }
 
 /// As `submit`, for the API server's own writes.
@@ -43,7 +43,7 @@ pub async fn submit(
 /// # Errors
 /// As `submit`.
 pub async fn as_cluster(
-    room: &ServerState,
+    state: &ServerState,
     read: Revision,
     note: &str,
     writes: Vec<Write>,
@@ -57,17 +57,17 @@ pub async fn as_cluster(
         note: note.into(),
         writes,
     };
-    submit_command(room, command).await
+    submit_command(state, command).await
 }
 
 async fn submit_command(
-    room: &ServerState,
+    state: &ServerState,
     command: Command,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
     let keys: Vec<_> = command.writes.iter().map(|write| (write.key.clone(), write.change == Change::Delete)).collect();
-    match room.member().submit(command).await {
+    match state.member().submit(command).await {
         Ok(Outcome::Done { objects, .. }) if objects.len() == keys.len() => Ok(Ok(objects)),
-        Ok(Outcome::Done { last, .. }) => reread(room, last, &keys).await.map(Ok),
+        Ok(Outcome::Done { last, .. }) => reread(state, last, &keys).await.map(Ok),
         Ok(Outcome::Refused { write, refusal: Refusal::Malformed(reason) }) => {
             tracing::error!(error = %reason, write, "the log rejected a malformed command from the API server; the request fails with 500");
             Err(Status::internal(reason))
@@ -88,13 +88,13 @@ async fn submit_command(
 
 /// Reads the objects of a command whose first reply was lost.
 async fn reread(
-    room: &ServerState,
+    state: &ServerState,
     last: Revision,
     keys: &[(api::object::key::Key, bool)],
 ) -> Result<Vec<Arc<Object>>, Status> {
     let lost = || Status::new(504, "Timeout", "Timeout: the write happened, but its result cannot be shown");
     // The view need not have exactly this revision: the client may be shown a newer object.
-    let view = rt::timeout(REVISION_WAIT_MAX, room.member().reached(last)).await.ok_or_else(lost)?;
+    let view = rt::timeout(REVISION_WAIT_MAX, state.member().reached(last)).await.ok_or_else(lost)?;
     let found = keys.iter().filter(|(_, deleted)| !deleted).map(|(key, _)| view.get_key(key).cloned().ok_or_else(lost));
     found.collect()
 }

@@ -13,7 +13,7 @@ pub fn supports(kind: &Kind, name: &str, verb: &str) -> bool {
 
 /// Returns `old` with the fields of `requested` that the request's subresource may change.
 pub(super) fn merge(admission: &AdmissionChain<'_>, old: &Value, requested: &Value) -> Value {
-    let strategy = kinds::strategy(&admission.call.kind).subresource(&admission.call.target.subresource);
+    let strategy = kinds::strategy(&admission.request.kind).subresource(&admission.request.target.subresource);
     let mut new = old.clone();
     admission.run(|admission, new| (strategy.copy_fields)(admission, requested, new), &mut new);
     copy_metadata(&mut new, requested, strategy.metadata);

@@ -22,7 +22,7 @@ pub fn with_clock<F: Future<Output = ()>>(test: impl FnOnce(Rc<Clock>) -> F) {
 
 impl Clock {
     /// Moves the clock forward and fires the expired timers.
-    pub fn pass(&self, time: Duration) {
+    pub fn advance(&self, time: Duration) {
         self.ahead.set(self.ahead.get() + time);
         let now = rt::World::now(self);
         let (due, later) = self.waiting.take().into_iter().partition(|(when, _)| *when <= now);
@@ -32,7 +32,7 @@ impl Clock {
     }
 
     /// Sleeps briefly in real time, so that the server can make progress.
-    pub async fn breath(&self) {
+    pub async fn yield_to_server(&self) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

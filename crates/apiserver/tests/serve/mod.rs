@@ -4,10 +4,10 @@ pub mod clock;
 
 use api::user::UserInfo;
 use apiserver::http::request::{Content, Duplex, Request};
-use apiserver::http::{Identity, Server};
+use apiserver::http::{Server, ServerIdentity};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::streams::nodes::{Nodes, PodStream, What};
+use apiserver::streams::nodes::{Nodes, PodStream, StreamKind};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};
@@ -20,18 +20,18 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// A bootstrapped server without sockets.
-pub async fn alone() -> ApiServer {
+pub async fn standalone() -> ApiServer {
     let server = ApiServer::new(ServerConfig::new(consensus::Member::standalone()));
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
     server
 }
 
 /// A fake node: logs are two lines, exec echoes its arguments and stdin, and ports echo their input.
-struct Echo {
+struct EchoNode {
     asked: Arc<Mutex<Vec<PodStream>>>,
 }
 
-impl Nodes for Echo {
+impl Nodes for EchoNode {
     fn open(&self, node: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
         self.asked.lock().expect("unpoisoned").push(stream.clone());
         let node = node.to_owned();
@@ -42,14 +42,14 @@ impl Nodes for Echo {
             let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
             rt::spawn("echo", async move {
                 match stream.what {
-                    What::Logs { .. } => theirs.write_all(b"one\ntwo\n").await.expect("written"),
-                    What::Exec { command, stdin, .. } => echo(&mut theirs, command, stdin).await,
-                    What::Forward { .. } => {
+                    StreamKind::Logs { .. } => theirs.write_all(b"one\ntwo\n").await.expect("written"),
+                    StreamKind::Exec { command, stdin, .. } => echo(&mut theirs, command, stdin).await,
+                    StreamKind::Forward { .. } => {
                         let (mut read, mut write) = tokio::io::split(theirs);
                         let _ = tokio::io::copy(&mut read, &mut write).await;
                         let _ = write.shutdown().await;
                     }
-                    What::Attach { .. } => {}
+                    StreamKind::Attach { .. } => {}
                 }
             });
             Ok(Box::new(ours) as Box<dyn Duplex>)
@@ -88,7 +88,7 @@ async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin:
 /// A server with one node that echoes, and a pod `p` that runs on it.
 pub async fn with_pod() -> (ApiServer, Arc<Mutex<Vec<PodStream>>>) {
     let asked = Arc::new(Mutex::new(Vec::new()));
-    let nodes: Arc<dyn Nodes> = Arc::new(Echo { asked: asked.clone() });
+    let nodes: Arc<dyn Nodes> = Arc::new(EchoNode { asked: asked.clone() });
     let api = ApiServer::new(ServerConfig { nodes: Some(nodes), ..ServerConfig::new(consensus::Member::standalone()) });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
     let pod = r#"{"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}"#;
@@ -153,18 +153,18 @@ pub async fn ask_as(
         user,
         from: None,
     };
-    let (code, headers, body) = whole(server.handle(request).await).await;
+    let (code, headers, body) = read_response(server.handle(request).await).await;
     Reply { code, headers, body: String::from_utf8(body).expect("text") }
 }
 
 /// Code, headers and all bytes of a response.
-pub async fn whole(response: apiserver::http::request::Response) -> (u16, HeaderMap, Vec<u8>) {
+pub async fn read_response(response: apiserver::http::request::Response) -> (u16, HeaderMap, Vec<u8>) {
     let body = match response.content {
         Content::Whole(bytes) => bytes.to_vec(),
-        Content::Pieces(pieces) => {
-            pieces
-                .fold(Vec::new(), |mut all, piece| async move {
-                    all.extend_from_slice(&piece);
+        Content::Chunks(chunks) => {
+            chunks
+                .fold(Vec::new(), |mut all, chunk| async move {
+                    all.extend_from_slice(&chunk);
                     all
                 })
                 .await
@@ -200,7 +200,7 @@ pub async fn https(api: ApiServer) -> Https {
     params.distinguished_name.push(DnType::OrganizationName, "system:masters");
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     let client = params.signed_by(&client_key, &issuer).expect("a certificate").pem();
-    let identity = Identity {
+    let identity = ServerIdentity {
         chain: chain.into_bytes(),
         key: server_key.serialize_pem().into_bytes(),
         client_authority: authority_pem.clone().into_bytes(),

@@ -5,7 +5,7 @@ use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
 use api::status::Status;
 use apiserver::http::request::Duplex;
-use apiserver::streams::nodes::{PodStream, What};
+use apiserver::streams::nodes::{PodStream, StreamKind};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use link::error::LinkError;
@@ -92,26 +92,35 @@ fn refused(code: u16, message: String) -> Status {
 fn head(stream: PodStream) -> NodeStream {
     let PodStream { namespace, pod, uid, what } = stream;
     match what {
-        What::Logs { container, follow, previous, timestamps, tail_lines, since_seconds, since_time, limit_bytes } => {
-            NodeStream::Logs {
-                namespace,
-                pod,
-                uid,
-                container,
-                follow,
-                previous,
-                timestamps,
-                tail_lines,
-                since_seconds,
-                since_time,
-                limit_bytes,
-            }
-        }
-        What::Exec { container, command, stdin, tty } => {
+        StreamKind::Logs {
+            container,
+            follow,
+            previous,
+            timestamps,
+            tail_lines,
+            since_seconds,
+            since_time,
+            limit_bytes,
+        } => NodeStream::Logs {
+            namespace,
+            pod,
+            uid,
+            container,
+            follow,
+            previous,
+            timestamps,
+            tail_lines,
+            since_seconds,
+            since_time,
+            limit_bytes,
+        },
+        StreamKind::Exec { container, command, stdin, tty } => {
             NodeStream::Exec { namespace, pod, uid, container, command, stdin, tty }
         }
-        What::Attach { container, stdin, tty } => NodeStream::Attach { namespace, pod, uid, container, stdin, tty },
-        What::Forward { port } => NodeStream::Forward { namespace, pod, uid, port },
+        StreamKind::Attach { container, stdin, tty } => {
+            NodeStream::Attach { namespace, pod, uid, container, stdin, tty }
+        }
+        StreamKind::Forward { port } => NodeStream::Forward { namespace, pod, uid, port },
     }
 }
 

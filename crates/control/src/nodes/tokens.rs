@@ -4,7 +4,7 @@ use api::object::Uid;
 use api::object::key::Key;
 use api::revision::Millis;
 use apiserver::authentication::signer::Signer;
-use apiserver::authentication::token_request::{Issued, Reference, TokenSpec, issue};
+use apiserver::authentication::token_request::{BoundObjectRef, IssuedToken, TokenSpec, issue};
 use store::view::View;
 
 /// What a node asks for.
@@ -24,7 +24,7 @@ pub(crate) fn for_pod(
     asked: &Asked<'_>,
     now: Millis,
     id: u128,
-) -> Result<Issued, Refused> {
+) -> Result<IssuedToken, Refused> {
     let key = Key::new("pods", asked.namespace, asked.pod);
     let pod = view.get_key(&key).ok_or_else(|| format!("{key} is gone"))?;
     if pod.facet.field("spec.nodeName") != Some(node) {
@@ -33,7 +33,7 @@ pub(crate) fn for_pod(
     if Uid::parse(asked.uid) != Some(pod.uid) {
         return Err(format!("{key} is another now, with uid {}", pod.uid));
     }
-    let bound = Reference {
+    let bound = BoundObjectRef {
         api_version: "v1".into(),
         kind: "Pod".into(),
         name: asked.pod.to_owned(),

@@ -95,7 +95,7 @@ async fn respond(api: &ApiServer, mut sender: Sender, mut receiver: Receiver) {
     }
     match response.content {
         Content::Whole(body) => _ = sender.frame(&body).await,
-        Content::Pieces(mut pieces) => {
+        Content::Chunks(mut pieces) => {
             while let Some(piece) = pieces.next().await {
                 if sender.frame(&piece).await.is_err() {
                     return;

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 #[must_use]
 pub fn check_status(status: &Value, local: bool) -> Option<String> {
     let bad = reported(status).into_iter().find(|address| !is_routable(address, local))?;
-    Some(format!("{bad:?} is no address at which others reach a node or a pod"))
+    Some(format!("{bad:?} is not a valid address for a node or a pod"))
 }
 
 /// All IP addresses in a Node or pod status.

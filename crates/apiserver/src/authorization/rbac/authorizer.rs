@@ -14,10 +14,10 @@ const RESOURCES: [&str; 4] = [CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS, ROLES, ROLE_
 
 /// Caches the roles and bindings of the most recently used view.
 #[derive(Debug, Default)]
-pub struct RbacAuthorizer(RwLock<Policy>);
+pub struct RbacAuthorizer(RwLock<RbacIndex>);
 
 #[derive(Debug, Default)]
-struct Policy {
+struct RbacIndex {
     /// The objects from which the index was built.
     part: ResourceSubset,
     /// By namespace and name; ClusterRoles have no namespace.
@@ -53,74 +53,80 @@ impl RbacAuthorizer {
     ///
     /// # Errors
     /// The reason for the denial; usually empty.
-    pub fn decide(
+    pub fn authorize(
         &self,
         view: &View,
         user: &UserInfo,
-        attempt: &AuthorizationAttributes<'_>,
+        attributes: &AuthorizationAttributes<'_>,
     ) -> Result<Arc<str>, String> {
-        self.with(view, |policy| policy.decide(user, attempt))
+        self.with_index(view, |index| index.authorize(user, attributes))
     }
 
     /// Whether the request would be allowed in at least one namespace.
     #[must_use]
-    pub fn anywhere(&self, view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> bool {
-        self.with(view, |policy| {
-            let mut namespaces = policy.grants.keys();
-            namespaces.any(|namespace| policy.decide(user, &AuthorizationAttributes { namespace, ..*attempt }).is_ok())
+    pub fn allows_in_any_namespace(
+        &self,
+        view: &View,
+        user: &UserInfo,
+        attributes: &AuthorizationAttributes<'_>,
+    ) -> bool {
+        self.with_index(view, |index| {
+            let mut namespaces = index.grants.keys();
+            namespaces
+                .any(|namespace| index.authorize(user, &AuthorizationAttributes { namespace, ..*attributes }).is_ok())
         })
     }
 
     /// All rules of `user` in `namespace`; only the cluster-wide rules if it is empty.
     #[must_use]
-    pub fn held(&self, view: &View, user: &UserInfo, namespace: &str) -> EffectiveRules {
-        self.with(view, |policy| {
-            let mut held = EffectiveRules::default();
-            for (scope, grant) in policy.grants(user, namespace) {
-                match policy.rules(scope, grant) {
-                    Some(rules) => held.rules.extend(rules.iter().cloned()),
-                    None => held.missing.push(absent(grant)),
+    pub fn effective_rules(&self, view: &View, user: &UserInfo, namespace: &str) -> EffectiveRules {
+        self.with_index(view, |index| {
+            let mut effective = EffectiveRules::default();
+            for (scope, grant) in index.grants(user, namespace) {
+                match index.rules(scope, grant) {
+                    Some(rules) => effective.rules.extend(rules.iter().cloned()),
+                    None => effective.missing.push(role_not_found(grant)),
                 }
             }
-            held.missing.dedup();
-            held
+            effective.missing.dedup();
+            effective
         })
     }
 
-    fn with<T>(&self, view: &View, ask: impl FnOnce(&Policy) -> T) -> T {
-        if let Ok(policy) = self.0.read()
-            && policy.part.is_current(view)
+    fn with_index<T>(&self, view: &View, ask: impl FnOnce(&RbacIndex) -> T) -> T {
+        if let Ok(index) = self.0.read()
+            && index.part.is_current(view)
         {
-            return ask(&policy);
+            return ask(&index);
         }
         let poisoned = self.0.is_poisoned();
-        let mut policy = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if poisoned {
             // A panic interrupted an update: rebuild the index.
-            *policy = Policy::default();
+            *index = RbacIndex::default();
             self.0.clear_poison();
         }
-        policy.follow(view);
-        ask(&policy)
+        index.update(view);
+        ask(&index)
     }
 }
 
-impl Policy {
+impl RbacIndex {
     /// Updates the index to `view`, which may be newer or older.
-    fn follow(&mut self, view: &View) {
+    fn update(&mut self, view: &View) {
         let part = view.part(&RESOURCES);
         let old = std::mem::replace(&mut self.part, part.clone());
         for (before, after) in old.diff(&part) {
             if let Some(before) = before {
-                self.forget(before);
+                self.remove_object(before);
             }
             if let Some(after) = after {
-                self.learn(after);
+                self.insert_object(after);
             }
         }
     }
 
-    fn learn(&mut self, object: &Object) {
+    fn insert_object(&mut self, object: &Object) {
         let (key, value) = (&object.key, object.value());
         if matches!(&*key.resource, ROLES | CLUSTER_ROLES) {
             let roles = self.roles.entry((*key.namespace).into()).or_default();
@@ -141,7 +147,7 @@ impl Policy {
         }
     }
 
-    fn forget(&mut self, object: &Object) {
+    fn remove_object(&mut self, object: &Object) {
         let key = &object.key;
         if matches!(&*key.resource, ROLES | CLUSTER_ROLES) {
             if let Some(roles) = self.roles.get_mut(&*key.namespace) {
@@ -181,22 +187,22 @@ impl Policy {
         self.roles.get(if grant.cluster_role { "" } else { scope })?.get(&grant.role)
     }
 
-    fn decide(&self, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> Result<Arc<str>, String> {
+    fn authorize(&self, user: &UserInfo, attributes: &AuthorizationAttributes<'_>) -> Result<Arc<str>, String> {
         let mut missing = Vec::new();
-        for (scope, grant) in self.grants(user, attempt.namespace) {
+        for (scope, grant) in self.grants(user, attributes.namespace) {
             match self.rules(scope, grant) {
-                Some(rules) if any_allows(rules, attempt) => return Ok(grant.reason.clone()),
+                Some(rules) if any_allows(rules, attributes) => return Ok(grant.reason.clone()),
                 Some(_) => {}
-                None => missing.push(absent(grant)),
+                None => missing.push(role_not_found(grant)),
             }
         }
-        Err(told(missing))
+        Err(missing_roles_message(missing))
     }
 }
 
 #[must_use]
-pub fn any_allows(rules: &[Rule], attempt: &AuthorizationAttributes<'_>) -> bool {
-    let AuthorizationAttributes { verb, group, resource, subresource, name, path, .. } = *attempt;
+pub fn any_allows(rules: &[Rule], attributes: &AuthorizationAttributes<'_>) -> bool {
+    let AuthorizationAttributes { verb, group, resource, subresource, name, path, .. } = *attributes;
     if path.is_empty() {
         return rules.iter().any(|rule| rule.allows(verb, group, resource, subresource, name));
     }
@@ -222,12 +228,12 @@ fn grants(object: &Object, binding: &Value) -> Vec<(Subject, Arc<str>)> {
     let (namespace, name) = (&*object.key.namespace, &*object.key.name);
     let role = &binding["roleRef"];
     let (role_kind, role_name) = (text(role, "kind"), text(role, "name"));
-    let (kind, place) = match namespace {
+    let (kind, binding_name) = match namespace {
         "" => ("ClusterRoleBinding", name.to_owned()),
         namespace => ("RoleBinding", format!("{name}/{namespace}")),
     };
-    let reason = |what: &str, whom: &str| {
-        format!("RBAC: allowed by {kind} {place:?} of {role_kind} {role_name:?} to {what} {whom:?}").into()
+    let reason = |what: &str, subject: &str| {
+        format!("RBAC: allowed by {kind} {binding_name:?} of {role_kind} {role_name:?} to {what} {subject:?}").into()
     };
     let grant = |subject: &Value| {
         let name = text(subject, "name");
@@ -251,13 +257,13 @@ fn text<'a>(value: &'a Value, member: &str) -> &'a str {
     value.get(member).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn absent(grant: &Grant) -> String {
+fn role_not_found(grant: &Grant) -> String {
     let kind = if grant.cluster_role { "clusterrole" } else { "role" };
     format!("{kind}.{GROUP} {:?} not found", grant.role)
 }
 
 /// Kubernetes' message about missing roles; empty if none is missing.
-fn told(mut missing: Vec<String>) -> String {
+fn missing_roles_message(mut missing: Vec<String>) -> String {
     missing.dedup();
     match &missing[..] {
         [] => String::new(),

@@ -14,27 +14,27 @@ use store::view::View;
 
 /// # Errors
 /// 403 that lists the missing permissions; 404 if the bound role does not exist.
-pub fn create(call: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
-    judge(call, view, None, new)
+pub fn create(request: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
+    check(request, view, None, new)
 }
 
 /// # Errors
 /// As `create`. Changes to owners and finalizers, as the garbage collector makes them, are always allowed.
-pub fn update(call: &ResourceRequest, view: &View, old: &Value, new: &Value) -> Result<(), Status> {
-    if concerned(call).is_none() || only_kept_by(old, new) {
+pub fn update(request: &ResourceRequest, view: &View, old: &Value, new: &Value) -> Result<(), Status> {
+    if checked_resource(request).is_none() || only_garbage_collection_changed(old, new) {
         return Ok(());
     }
-    judge(call, view, Some(old), new)
+    check(request, view, Some(old), new)
 }
 
-fn concerned(call: &ResourceRequest) -> Option<&str> {
-    let resource = &*call.kind.resource;
+fn checked_resource(request: &ResourceRequest) -> Option<&str> {
+    let resource = &*request.kind.resource;
     let ours = matches!(resource, ROLES | CLUSTER_ROLES | ROLE_BINDINGS | CLUSTER_ROLE_BINDINGS);
-    (ours && call.target.subresource.is_empty() && !call.user.in_group(MASTERS)).then_some(resource)
+    (ours && request.target.subresource.is_empty() && !request.user.in_group(MASTERS)).then_some(resource)
 }
 
 /// Whether only owners, finalizers, managed fields and the resource version differ.
-fn only_kept_by(old: &Value, new: &Value) -> bool {
+fn only_garbage_collection_changed(old: &Value, new: &Value) -> bool {
     let stripped = |value: &Value| {
         let mut value = value.clone();
         if let Some(meta) = value.get_mut("metadata").and_then(Value::as_object_mut) {
@@ -47,23 +47,23 @@ fn only_kept_by(old: &Value, new: &Value) -> bool {
     stripped(old) == stripped(new)
 }
 
-fn judge(call: &ResourceRequest, view: &View, old: Option<&Value>, new: &Value) -> Result<(), Status> {
-    let Some(resource) = concerned(call) else { return Ok(()) };
+fn check(request: &ResourceRequest, view: &View, old: Option<&Value>, new: &Value) -> Result<(), Status> {
+    let Some(resource) = checked_resource(request) else { return Ok(()) };
     if matches!(resource, ROLE_BINDINGS | CLUSTER_ROLE_BINDINGS) {
-        return binding(call, view, new);
+        return check_binding(request, view, new);
     }
     let escalate = AuthorizationAttributes {
         verb: "escalate",
         group: GROUP,
-        resource: &call.target.resource,
-        namespace: &call.target.namespace,
-        name: &call.target.name,
+        resource: &request.target.resource,
+        namespace: &request.target.namespace,
+        name: &request.target.name,
         ..AuthorizationAttributes::default()
     };
-    if allowed(call, view, &escalate) {
+    if allowed(request, view, &escalate) {
         return Ok(());
     }
-    held(call, view, new, &Rule::all_of(new))?;
+    check_rules_held(request, view, new, &Rule::all_of(new))?;
     let aggregates = |role: &Value| {
         let selectors = role.pointer("/aggregationRule/clusterRoleSelectors").and_then(Value::as_array);
         selectors.is_some_and(|selectors| !selectors.is_empty())
@@ -74,19 +74,19 @@ fn judge(call: &ResourceRequest, view: &View, old: Option<&Value>, new: &Value) 
             Rule { verbs: all(), groups: all(), resources: all(), ..Rule::default() },
             Rule { verbs: all(), paths: all(), ..Rule::default() },
         ];
-        let why = "must have cluster-admin privileges to use an aggregationRule";
-        held(call, view, new, &everything).map_err(|_| forbidden(call, new, why))?;
+        let reason = "must have cluster-admin privileges to use an aggregationRule";
+        check_rules_held(request, view, new, &everything).map_err(|_| forbidden(request, new, reason))?;
     }
     Ok(())
 }
 
-fn allowed(call: &ResourceRequest, view: &View, attempt: &AuthorizationAttributes<'_>) -> bool {
-    authorization::authorize_at(&call.room, view, &call.user, attempt).is_ok()
+fn allowed(request: &ResourceRequest, view: &View, attributes: &AuthorizationAttributes<'_>) -> bool {
+    authorization::authorize_at(&request.state, view, &request.user, attributes).is_ok()
 }
 
 /// Checks that the user may `bind` the role or has all its permissions.
-fn binding(call: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
-    let namespace = call.target.namespace.as_str();
+fn check_binding(request: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
+    let namespace = request.target.namespace.as_str();
     let text = |member: &str| new["roleRef"][member].as_str().unwrap_or_default();
     let (resource, plural, of) = match text("kind") {
         "ClusterRole" => (CLUSTER_ROLES, "clusterroles", ""),
@@ -102,37 +102,37 @@ fn binding(call: &ResourceRequest, view: &View, new: &Value) -> Result<(), Statu
         name: text("name"),
         ..AuthorizationAttributes::default()
     };
-    if allowed(call, view, &bind) {
+    if allowed(request, view, &bind) {
         return Ok(());
     }
     let role = view.get(resource, of, text("name"));
     let role = role.ok_or_else(|| Status::not_found(GROUP, plural, text("name")))?;
-    held(call, view, new, &Rule::all_of(&role.value()))
+    check_rules_held(request, view, new, &Rule::all_of(&role.value()))
 }
 
 /// # Errors
 /// 403 if the user does not have all of `rules` in the request's namespace.
-fn held(call: &ResourceRequest, view: &View, new: &Value, rules: &[Rule]) -> Result<(), Status> {
-    let held = call.room.policies.held(view, &call.user, &call.target.namespace);
+fn check_rules_held(request: &ResourceRequest, view: &View, new: &Value, rules: &[Rule]) -> Result<(), Status> {
+    let held = request.state.rbac.effective_rules(view, &request.user, &request.target.namespace);
     let missing = missing(&held.rules, rules);
     if missing.is_empty() {
         return Ok(());
     }
     let shown: BTreeSet<String> = compact(&missing).iter().map(Rule::shown).collect();
     let shown: Vec<String> = shown.into_iter().collect();
-    let groups: Vec<String> = call.user.groups.iter().map(|group| format!("{group:?}")).collect();
-    let mut why = format!(
+    let groups: Vec<String> = request.user.groups.iter().map(|group| format!("{group:?}")).collect();
+    let mut reason = format!(
         "user {:?} (groups=[{}]) is attempting to grant RBAC permissions not currently held:\n{}",
-        call.user.name,
+        request.user.name,
         groups.join(" "),
         shown.join("\n")
     );
     if !held.missing.is_empty() {
-        why.push_str(&format!("; resolution errors: [{}]", held.missing.join(", ")));
+        reason.push_str(&format!("; resolution errors: [{}]", held.missing.join(", ")));
     }
-    Err(forbidden(call, new, &why))
+    Err(forbidden(request, new, &reason))
 }
 
-fn forbidden(call: &ResourceRequest, new: &Value, why: &str) -> Status {
-    Status::forbidden(&call.kind.group, &call.kind.plural, metadata::text(new, "name"), why)
+fn forbidden(request: &ResourceRequest, new: &Value, reason: &str) -> Status {
+    Status::forbidden(&request.kind.group, &request.kind.plural, metadata::text(new, "name"), reason)
 }

@@ -14,20 +14,20 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// 422 unless the review has exactly one kind of attributes, a subject, and a matching namespace.
-pub(super) async fn answer(call: &ResourceRequest, review: &mut Value) -> Result<Value, Status> {
-    let (own, local) = match &*call.kind.kind {
+pub(super) async fn evaluate(request: &ResourceRequest, review: &mut Value) -> Result<Value, Status> {
+    let (own, local) = match &*request.kind.kind {
         "SelfSubjectAccessReview" => (true, false),
         kind => (false, kind == "LocalSubjectAccessReview"),
     };
     if local {
-        metadata::set_namespace(call, review)?;
+        metadata::set_namespace(request, review)?;
     }
-    validate(call, review, own, local)?;
+    validate(request, review, own, local)?;
     let spec = &review["spec"];
-    let user = if own { call.user.clone() } else { subject(spec) };
+    let user = if own { request.user.clone() } else { subject(spec) };
     let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
-    let fields = selected(&resource["fieldSelector"]);
-    let attempt = if path.is_object() {
+    let fields = selector_fields(&resource["fieldSelector"]);
+    let attributes = if path.is_object() {
         AuthorizationAttributes {
             verb: text(path, "verb"),
             path: text(path, "path"),
@@ -45,9 +45,9 @@ pub(super) async fn answer(call: &ResourceRequest, review: &mut Value) -> Result
             fields: &fields,
         }
     };
-    let answer = match call.past {
-        Some(_) => history::answer(&call.room, &user, &attempt).await?,
-        None => authorization::answer(&call.room, &user, &attempt).await?,
+    let answer = match request.past {
+        Some(_) => history::evaluate(&request.state, &user, &attributes).await?,
+        None => authorization::evaluate(&request.state, &user, &attributes).await?,
     };
     let (allowed, reason) = match answer {
         Ok(reason) => (true, reason.to_string()),
@@ -80,8 +80,8 @@ fn subject(spec: &Value) -> UserInfo {
 }
 
 /// The equality terms of a field selector, from `rawSelector` or `requirements`.
-fn selected(selector: &Value) -> Vec<(String, String)> {
-    let raw = crate::authorization::attributes::demanded(selector["rawSelector"].as_str());
+fn selector_fields(selector: &Value) -> Vec<(String, String)> {
+    let raw = crate::authorization::attributes::required_fields(selector["rawSelector"].as_str());
     let requirements = selector["requirements"].as_array().into_iter().flatten().filter_map(|requirement| {
         let values: Vec<Box<str>> = texts(&requirement["values"]).collect();
         match (text(requirement, "operator"), &values[..]) {
@@ -92,60 +92,60 @@ fn selected(selector: &Value) -> Vec<(String, String)> {
     raw.into_iter().chain(requirements).collect()
 }
 
-fn validate(call: &ResourceRequest, review: &Value, own: bool, local: bool) -> Result<(), Status> {
-    let mut problems = FieldErrors::default();
+fn validate(request: &ResourceRequest, review: &Value, own: bool, local: bool) -> Result<(), Status> {
+    let mut errors = FieldErrors::default();
     let spec = &review["spec"];
     let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
     if resource.is_object() && path.is_object() {
-        let why = "cannot be specified in combination with resourceAttributes";
-        problems.invalid("spec.nonResourceAttributes", path, why);
+        let reason = "cannot be specified in combination with resourceAttributes";
+        errors.invalid("spec.nonResourceAttributes", path, reason);
     }
     if !resource.is_object() && !path.is_object() {
-        let why = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
-        problems.invalid("spec.resourceAttributes", &Value::Null, why);
+        let reason = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+        errors.invalid("spec.resourceAttributes", &Value::Null, reason);
     }
     for (member, attributes) in [
         ("fieldSelector", "spec.resourceAttributes.fieldSelector"),
         ("labelSelector", "spec.resourceAttributes.labelSelector"),
     ] {
-        selector(&resource[member], attributes, &mut problems);
+        selector(&resource[member], attributes, &mut errors);
     }
     if !own && text(spec, "user").is_empty() && texts(&spec["groups"]).next().is_none() {
-        problems.invalid_text("spec.user", "", "at least one of user or group must be specified");
+        errors.invalid_text("spec.user", "", "at least one of user or group must be specified");
     }
     let kept = |member: &str| matches!(member, "managedFields" | "creationTimestamp") || local && member == "namespace";
     let meta = review["metadata"].as_object().into_iter().flatten();
     if meta.into_iter().any(|(member, value)| !kept(member) && !value.is_null() && *value != "") {
-        let why = if local { "must be empty except for namespace" } else { "must be empty" };
-        problems.invalid("metadata", &review["metadata"], why);
+        let reason = if local { "must be empty except for namespace" } else { "must be empty" };
+        errors.invalid("metadata", &review["metadata"], reason);
     }
-    if local && resource.is_object() && text(resource, "namespace") != call.target.namespace {
-        let why = "must match metadata.namespace";
-        problems.invalid_text("spec.resourceAttributes.namespace", text(resource, "namespace"), why);
+    if local && resource.is_object() && text(resource, "namespace") != request.target.namespace {
+        let reason = "must match metadata.namespace";
+        errors.invalid_text("spec.resourceAttributes.namespace", text(resource, "namespace"), reason);
     }
     if local && path.is_object() {
-        problems.invalid("spec.nonResourceAttributes", path, "disallowed on this kind of request");
+        errors.invalid("spec.nonResourceAttributes", path, "disallowed on this kind of request");
     }
-    if problems.causes.is_empty() {
+    if errors.causes.is_empty() {
         Ok(())
     } else {
-        Err(api::validation::invalid::invalid(&call.kind, "", problems.causes))
+        Err(api::validation::invalid::invalid(&request.kind, "", errors.causes))
     }
 }
 
 /// A selector must have exactly one of `rawSelector` and `requirements`.
-fn selector(selector: &Value, path: &str, problems: &mut FieldErrors) {
+fn selector(selector: &Value, path: &str, errors: &mut FieldErrors) {
     if !selector.is_object() {
         return;
     }
     let raw = text(selector, "rawSelector");
     let requirements = selector["requirements"].as_array().is_some_and(|list| !list.is_empty());
     if !raw.is_empty() && requirements {
-        problems.invalid_text(format!("{path}.rawSelector"), raw, "may not specified at the same time as requirements");
+        errors.invalid_text(format!("{path}.rawSelector"), raw, "may not specified at the same time as requirements");
     }
     if raw.is_empty() && !requirements {
         let name = path.rsplit('.').next().unwrap_or_default();
-        let why = format!("when {name} is specified, requirements or rawSelector is required");
-        problems.required(format!("{path}.requirements"), &why);
+        let reason = format!("when {name} is specified, requirements or rawSelector is required");
+        errors.required(format!("{path}.requirements"), &reason);
     }
 }

@@ -11,18 +11,18 @@ use serde_json::{Value, json};
 ///
 /// # Errors
 /// 400 without a namespace, 503 without a majority.
-pub(super) async fn answer(call: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
+pub(super) async fn evaluate(request: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
     let namespace = spec["namespace"].as_str().unwrap_or_default();
     if namespace.is_empty() {
         return Err(Status::bad_request("no namespace on request"));
     }
-    let view = consistency::for_write(&call.room).await?;
-    let mut held = call.room.policies.held(&view, &call.user, namespace);
-    if call.past.is_some() {
-        held.rules = history::rules(&call.room, &view, &call.user, namespace, held.rules);
+    let view = consistency::for_write(&request.state).await?;
+    let mut effective = request.state.rbac.effective_rules(&view, &request.user, namespace);
+    if request.past.is_some() {
+        effective.rules = history::restrict_rules(&request.state, &view, &request.user, namespace, effective.rules);
     }
-    let of = |wanted: fn(&Rule) -> bool, members: &[&str]| -> Vec<Value> {
-        let rules = held.rules.iter().filter(|rule| wanted(rule)).map(Rule::to_value);
+    let of = |keep: fn(&Rule) -> bool, members: &[&str]| -> Vec<Value> {
+        let rules = effective.rules.iter().filter(|rule| keep(rule)).map(Rule::to_value);
         let only = |mut rule: Value| {
             if let Some(object) = rule.as_object_mut() {
                 object.retain(|member, _| members.contains(&member.as_str()));
@@ -33,9 +33,9 @@ pub(super) async fn answer(call: &ResourceRequest, spec: &Value) -> Result<Value
     };
     let resources = of(|rule| !rule.resources.is_empty(), &["verbs", "apiGroups", "resources", "resourceNames"]);
     let paths = of(|rule| !rule.paths.is_empty(), &["verbs", "nonResourceURLs"]);
-    let node = call.user.node().is_some();
+    let node = request.user.node().is_some();
     let mut status = json!({"resourceRules": resources, "nonResourceRules": paths, "incomplete": node});
-    let mut errors = held.missing;
+    let mut errors = effective.missing;
     if node {
         errors.insert(0, "node authorizer does not support user rule resolution".into());
     }

@@ -2,13 +2,13 @@
 use bytes::Bytes;
 
 #[derive(Default)]
-pub(super) struct Piece {
+pub(super) struct Chunk {
     /// The only event so far.
     one: Bytes,
     many: Vec<u8>,
 }
 
-impl Piece {
+impl Chunk {
     pub(super) fn add(&mut self, frame: Bytes) {
         if self.is_empty() {
             self.one = frame;
@@ -39,19 +39,19 @@ impl Piece {
 
 #[cfg(test)]
 mod tests {
-    use super::Piece;
+    use super::Chunk;
     use bytes::Bytes;
 
     #[test]
     fn one_frame_is_shared_and_several_are_joined() {
         let frame = Bytes::from_static(b"a\n");
-        let mut piece = Piece::default();
-        piece.add(frame.clone());
-        assert_eq!(piece.bytes().as_ptr(), frame.as_ptr());
-        let mut piece = Piece::default();
-        piece.add(frame.clone());
-        piece.add(frame);
-        piece.buffer().push(b'b');
-        assert_eq!((piece.len(), piece.is_empty(), &piece.bytes()[..]), (5, false, &b"a\na\nb"[..]));
+        let mut chunk = Chunk::default();
+        chunk.add(frame.clone());
+        assert_eq!(chunk.bytes().as_ptr(), frame.as_ptr());
+        let mut chunk = Chunk::default();
+        chunk.add(frame.clone());
+        chunk.add(frame);
+        chunk.buffer().push(b'b');
+        assert_eq!((chunk.len(), chunk.is_empty(), &chunk.bytes()[..]), (5, false, &b"a\na\nb"[..]));
     }
 }

@@ -8,26 +8,26 @@ use consensus::Watch;
 use store::watch::WatchFilter;
 
 /// Watches the definition of one kind.
-pub(super) struct Definition {
+pub(super) struct DefinitionWatch {
     /// `None` for built-in kinds and under `/asof/`, where the definition cannot change.
     watch: Option<Watch>,
     /// The revision of the change, once it is known.
     ended: Option<Revision>,
 }
 
-impl Definition {
-    pub(super) fn of(call: &ResourceRequest) -> Self {
-        let kind = &call.kind;
-        if !kind.custom() || call.past.is_some() {
+impl DefinitionWatch {
+    pub(super) fn of(request: &ResourceRequest) -> Self {
+        let kind = &request.kind;
+        if !kind.custom() || request.past.is_some() {
             return Self { watch: None, ended: None };
         }
-        let view = call.room.member().view();
-        let now = call.room.kinds(&view).get(&kind.group, &kind.version, &kind.plural).map(|now| now.defined);
+        let view = request.state.member().view();
+        let now = request.state.kinds(&view).get(&kind.group, &kind.version, &kind.plural).map(|now| now.defined);
         // A definition's name equals the resource name of its objects.
         let (resource, name) = (Some(DEFINITIONS.into()), Some((*kind.resource).into()));
         let interest = WatchFilter { resource, name, ..WatchFilter::default() };
         // If the definition cannot be watched, end the watch; the client will reconnect.
-        let watch = call.room.member().watch(interest, view.revision()).ok().filter(|_| now == Some(kind.defined));
+        let watch = request.state.member().watch(interest, view.revision()).ok().filter(|_| now == Some(kind.defined));
         let ended = watch.is_none().then(|| view.revision());
         Self { watch, ended }
     }
@@ -41,7 +41,7 @@ impl Definition {
             let Some(watch) = &mut self.watch else { return std::future::pending().await };
             let cursor = watch.cursor();
             self.ended = match watch.next().await {
-                Ok(batch) => batch.events.iter().find(|event| ends(event)).map(|event| event.revision),
+                Ok(batch) => batch.events.iter().find(|event| changes_kind(event)).map(|event| event.revision),
                 Err(_) => Some(cursor),
             };
         }
@@ -49,14 +49,14 @@ impl Definition {
 }
 
 /// Whether the event deletes the definition or changes its spec or accepted names.
-fn ends(event: &WatchEvent) -> bool {
-    let says = |object: &Object| {
+fn changes_kind(event: &WatchEvent) -> bool {
+    let relevant = |object: &Object| {
         let mut value = object.value();
         (value["spec"].take(), value["status"]["acceptedNames"].take())
     };
     match (event.act, &event.before) {
         (EventType::Added, _) => false,
-        (EventType::Modified, Some(before)) => says(&event.object) != says(before),
+        (EventType::Modified, Some(before)) => relevant(&event.object) != relevant(before),
         (EventType::Modified | EventType::Deleted, _) => true,
     }
 }

@@ -1,8 +1,8 @@
 //! Encodes watch events as JSON lines or length-prefixed protobuf. Watchers with the same format share the result
 //! through `encoded_events`.
 use crate::encoding::negotiation::ResponseFormat;
-use crate::encoding::object::{Include, ProtobufEncoder, VersionEncoder, partial, row};
-use crate::http::request::text_of;
+use crate::encoding::object::{IncludeObject, ProtobufEncoder, VersionEncoder, partial_metadata, row};
+use crate::http::request::json_line;
 use crate::read::watch::encoded_events::EncodedEvents;
 use crate::request::resource::ResourceRequest;
 use api::codec::protobuf::encode::{self, Printer};
@@ -18,75 +18,75 @@ use std::sync::Arc;
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
 /// The encoder of one watcher.
-pub(super) struct Writer {
-    form: ResponseFormat,
+pub(super) struct EventEncoder {
+    format: ResponseFormat,
     kind: Arc<Kind>,
     version: VersionEncoder,
-    envelopes: Option<ProtobufEncoder>,
-    include: Include,
-    frames: Arc<EncodedEvents>,
+    protobuf: Option<ProtobufEncoder>,
+    include: IncludeObject,
+    cache: Arc<EncodedEvents>,
     /// A table's columns are sent with the first frame only.
-    headed: bool,
+    columns_sent: bool,
     /// Under `/asof/`, the time to which ages are relative.
     moment: Option<Millis>,
 }
 
-impl Writer {
+impl EventEncoder {
     /// # Errors
     /// 400 for an unknown `includeObject`, 500 if the kind does not support the negotiated format.
-    pub(super) fn of(call: &ResourceRequest) -> Result<Self, Status> {
-        let (form, kind, include) = (call.form, call.kind.clone(), Include::of(call)?);
-        let envelopes = matches!(form, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf)
-            .then(|| ProtobufEncoder::of(call));
+    pub(super) fn of(request: &ResourceRequest) -> Result<Self, Status> {
+        let (format, kind, include) = (request.format, request.kind.clone(), IncludeObject::of(request)?);
+        let protobuf = matches!(format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf)
+            .then(|| ProtobufEncoder::of(request));
         let name =
-            format!("{form:?} {include:?} {} {} {} {}", kind.api_version(), kind.resource, kind.plural, kind.defined);
+            format!("{format:?} {include:?} {} {} {} {}", kind.api_version(), kind.resource, kind.plural, kind.defined);
         Ok(Self {
-            form,
+            format,
             version: VersionEncoder::new(&kind),
             kind,
-            envelopes: envelopes.transpose()?,
+            protobuf: protobuf.transpose()?,
             include,
-            frames: call.room.forms.of(name),
-            headed: false,
-            moment: call.past.as_ref().map(|past| past.time()),
+            cache: request.state.encoded_events.for_format(name),
+            columns_sent: false,
+            moment: request.past.as_ref().map(|past| past.time()),
         })
     }
 
     /// Encodes one of the initial events.
-    pub(super) fn object(&mut self, buffer: &mut Vec<u8>, what: &str, object: &Object) {
-        let headed = std::mem::replace(&mut self.headed, true);
-        self.write(buffer, what, object, headed);
+    pub(super) fn object(&mut self, buffer: &mut Vec<u8>, event_type: &str, object: &Object) {
+        let columns_sent = std::mem::replace(&mut self.columns_sent, true);
+        self.write(buffer, event_type, object, columns_sent);
     }
 
     /// Encodes an event through the shared cache. Each revision changes one object, so revision and event type identify
     /// the event.
-    pub(super) fn event(&mut self, what: &'static str, object: &Object) -> Bytes {
-        let headed = std::mem::replace(&mut self.headed, true);
-        let make = |headed| {
+    pub(super) fn event(&mut self, event_type: &'static str, object: &Object) -> Bytes {
+        let columns_sent = std::mem::replace(&mut self.columns_sent, true);
+        let make = |columns_sent| {
             let mut buffer = Vec::with_capacity(object.bytes.len() + FRAME_BYTES);
-            self.write(&mut buffer, what, object, headed);
+            self.write(&mut buffer, event_type, object, columns_sent);
             Bytes::from(buffer)
         };
-        match self.form {
-            ResponseFormat::Table if !headed => make(false),
-            ResponseFormat::Table => self.frames.get((object.revision, what, rt::wall() / 1_000), || make(true)),
-            _ => self.frames.get((object.revision, what, 0), || make(headed)),
+        match self.format {
+            ResponseFormat::Table if !columns_sent => make(false),
+            ResponseFormat::Table => self.cache.get((object.revision, event_type, rt::wall() / 1_000), || make(true)),
+            _ => self.cache.get((object.revision, event_type, 0), || make(columns_sent)),
         }
     }
 
-    fn write(&self, buffer: &mut Vec<u8>, what: &str, object: &Object, headed: bool) {
-        if let Some(envelopes) = &self.envelopes {
-            return framed(buffer, what, envelopes.object(object));
+    fn write(&self, buffer: &mut Vec<u8>, event_type: &str, object: &Object, columns_sent: bool) {
+        if let Some(protobuf) = &self.protobuf {
+            return append_protobuf(buffer, event_type, protobuf.object(object));
         }
         buffer.extend_from_slice(b"{\"type\":\"");
-        buffer.extend_from_slice(what.as_bytes());
+        buffer.extend_from_slice(event_type.as_bytes());
         buffer.extend_from_slice(b"\",\"object\":");
-        match self.form {
-            ResponseFormat::Metadata => buffer.extend_from_slice(&text_of(&partial(&object.value()))),
+        match self.format {
+            ResponseFormat::Metadata => buffer.extend_from_slice(&json_line(&partial_metadata(&object.value()))),
             ResponseFormat::Table => {
                 let now = self.moment.unwrap_or_else(|| Millis(rt::wall()));
                 let rows = vec![row(&self.version, self.include, object, now)];
-                self.table(buffer, object.revision, rows, headed);
+                self.table(buffer, object.revision, rows, columns_sent);
             }
             _ => buffer.extend_from_slice(&self.version.bytes(object)),
         }
@@ -96,11 +96,11 @@ impl Writer {
         buffer.extend_from_slice(b"}\n");
     }
 
-    fn table(&self, buffer: &mut Vec<u8>, revision: Revision, rows: Vec<Value>, headed: bool) {
-        let columns = if headed { Value::Null } else { api::table::columns(&self.kind) };
+    fn table(&self, buffer: &mut Vec<u8>, revision: Revision, rows: Vec<Value>, columns_sent: bool) {
+        let columns = if columns_sent { Value::Null } else { api::table::columns(&self.kind) };
         let table = json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1",
             "metadata": {"resourceVersion": revision.to_string()}, "columnDefinitions": columns, "rows": rows});
-        buffer.extend_from_slice(&text_of(&table));
+        buffer.extend_from_slice(&json_line(&table));
     }
 
     pub(super) fn bookmark(&self, buffer: &mut Vec<u8>, revision: Revision, initial: bool) {
@@ -108,10 +108,14 @@ impl Writer {
         if initial {
             meta["annotations"] = json!({INITIAL_EVENTS_END: "true"});
         }
-        if let Some(envelopes) = &self.envelopes {
-            return framed(buffer, "BOOKMARK", envelopes.json(json!({ "metadata": meta }).to_string().as_bytes()));
+        if let Some(protobuf) = &self.protobuf {
+            return append_protobuf(
+                buffer,
+                "BOOKMARK",
+                protobuf.json(json!({ "metadata": meta }).to_string().as_bytes()),
+            );
         }
-        let object = match self.form {
+        let object = match self.format {
             ResponseFormat::Metadata => {
                 json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": meta})
             }
@@ -120,14 +124,16 @@ impl Writer {
             }
             _ => json!({"kind": &*self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": meta}),
         };
-        buffer.extend_from_slice(&text_of(&json!({"type": "BOOKMARK", "object": object})));
+        buffer.extend_from_slice(&json_line(&json!({"type": "BOOKMARK", "object": object})));
     }
 
     pub(super) fn error(&self, buffer: &mut Vec<u8>, status: &Status) {
         let value = status.to_value();
-        match Printer::of_kind("v1", "Status").filter(|_| self.envelopes.is_some()) {
-            Some(printer) => framed(buffer, "ERROR", printer.object("v1", "Status", value.to_string().as_bytes())),
-            None => buffer.extend_from_slice(&text_of(&json!({"type": "ERROR", "object": value}))),
+        match Printer::of_kind("v1", "Status").filter(|_| self.protobuf.is_some()) {
+            Some(printer) => {
+                append_protobuf(buffer, "ERROR", printer.object("v1", "Status", value.to_string().as_bytes()))
+            }
+            None => buffer.extend_from_slice(&json_line(&json!({"type": "ERROR", "object": value}))),
         }
     }
 }
@@ -136,9 +142,9 @@ impl Writer {
 const FRAME_BYTES: usize = 64;
 
 /// Appends one protobuf event. Encoding a stored object should never fail; if it does, the event is skipped.
-fn framed(buffer: &mut Vec<u8>, what: &str, envelope: Result<Vec<u8>, Status>) {
+fn append_protobuf(buffer: &mut Vec<u8>, event_type: &str, envelope: Result<Vec<u8>, Status>) {
     match envelope {
-        Ok(envelope) => encode::event(buffer, what, &envelope),
-        Err(why) => tracing::error!(%why, "cannot encode an object as protobuf; skipping its watch event"),
+        Ok(envelope) => encode::event(buffer, event_type, &envelope),
+        Err(error) => tracing::error!(%error, "cannot encode an object as protobuf; skipping its watch event"),
     }
 }

@@ -1,6 +1,6 @@
 //! Flow schemas and priority levels: the defaults, their verbs, and the response headers that classify a request.
 
-use crate::serve::{Reply, alone, ask, ask_as};
+use crate::serve::{Reply, ask, ask_as, standalone};
 use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
@@ -14,14 +14,14 @@ async fn uid(api: &ApiServer, path: &str) -> String {
 }
 
 /// The flow schema and priority level uids in the response headers.
-fn told(reply: &Reply) -> (Option<&str>, Option<&str>) {
+fn classification(reply: &Reply) -> (Option<&str>, Option<&str>) {
     let of = |name: &str| reply.headers.get(name).map(|value| value.to_str().expect("text"));
     (of("x-kubernetes-pf-flowschema-uid"), of("x-kubernetes-pf-prioritylevel-uid"))
 }
 
 #[tokio::test]
-async fn a_request_is_told_its_schema_and_level() {
-    let api = alone().await;
+async fn a_response_names_its_schema_and_level() {
+    let api = standalone().await;
     let pair = async |schema: &str, level: &str| {
         (
             uid(&api, &format!("flowschemas/{schema}")).await,
@@ -32,13 +32,17 @@ async fn a_request_is_told_its_schema_and_level() {
     fn both((schema, level): &(String, String)) -> (Option<&str>, Option<&str>) {
         (Some(schema), Some(level))
     }
-    assert_eq!(told(&ask(&api, "GET", "/api/v1/pods", &[], "").await), both(&exempt));
+    assert_eq!(classification(&ask(&api, "GET", "/api/v1/pods", &[], "").await), both(&exempt));
     let ann = || Some(UserInfo::new("ann", &[]));
     let refused = ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await;
-    assert_eq!((refused.code, told(&refused)), (403, both(&other)));
-    assert_eq!(told(&ask_as(&api, None, "GET", "/api/v1/pods", &[], "").await), (None, None), "nobody is of no flow");
+    assert_eq!((refused.code, classification(&refused)), (403, both(&other)));
+    assert_eq!(
+        classification(&ask_as(&api, None, "GET", "/api/v1/pods", &[], "").await),
+        (None, None),
+        "nobody is of no flow"
+    );
     let watch = ask(&api, "GET", "/api/v1/pods?watch=1&timeoutSeconds=1", &[], "").await;
-    assert_eq!(told(&watch), both(&exempt));
+    assert_eq!(classification(&watch), both(&exempt));
     // A custom schema applies from its creation until its deletion.
     let level = json!({"metadata": {"name": "own"}, "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Reject"}}}});
     let schema = json!({"metadata": {"name": "own"}, "spec": {"matchingPrecedence": 9, "priorityLevelConfiguration": {"name": "own"},
@@ -46,20 +50,20 @@ async fn a_request_is_told_its_schema_and_level() {
             {"verbs": ["list"], "apiGroups": [""], "resources": ["pods"], "clusterScope": true}]}]}});
     for (path, body) in [("flowschemas", &schema), ("prioritylevelconfigurations", &level)] {
         let reply = ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await;
-        assert_eq!(told(&reply), both(&other), "a schema without its level takes nothing");
+        assert_eq!(classification(&reply), both(&other), "a schema without its level takes nothing");
         let made = ask(&api, "POST", &format!("{GROUP}/{path}"), &[], body.to_string()).await;
         assert_eq!(made.code, 201, "{}", made.body);
     }
     let own = pair("own", "own").await;
-    assert_eq!(told(&ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await), both(&own));
-    assert_eq!(told(&ask_as(&api, ann(), "GET", "/api/v1/nodes", &[], "").await), both(&other));
+    assert_eq!(classification(&ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await), both(&own));
+    assert_eq!(classification(&ask_as(&api, ann(), "GET", "/api/v1/nodes", &[], "").await), both(&other));
     assert_eq!(ask(&api, "DELETE", &format!("{GROUP}/flowschemas/own"), &[], "").await.code, 200);
-    assert_eq!(told(&ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await), both(&other));
+    assert_eq!(classification(&ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await), both(&other));
 }
 
 #[tokio::test]
 async fn both_kinds_have_every_verb_and_a_status() {
-    let api = alone().await;
+    let api = standalone().await;
     let level = json!({"metadata": {"name": "e2e", "labels": {"t": "x"}}, "spec": {"type": "Limited",
         "limited": {"nominalConcurrencyShares": 2, "limitResponse": {"type": "Reject"}}}});
     let schema = json!({"metadata": {"name": "e2e", "labels": {"t": "x"}}, "spec": {"matchingPrecedence": 10_000,

@@ -2,9 +2,9 @@
 
 use crate::serve;
 use crate::serve::clock::with_clock;
-use crate::serve::{Reply, alone, ask, ask_as};
+use crate::serve::{Reply, ask, ask_as, standalone};
 use api::user::UserInfo;
-use apiserver::http::request::{Content, Pieces, Request};
+use apiserver::http::request::{Chunks, Content, Request};
 use apiserver::server::ApiServer;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
@@ -33,7 +33,7 @@ async fn bind(api: &ApiServer, namespace: &str, role: &str) {
 
 /// A server where the users `view`, `edit` and `admin` have the roles of those names in namespace `a`.
 async fn with_roles() -> ApiServer {
-    let api = alone().await;
+    let api = standalone().await;
     made(&api, "/api/v1/namespaces", json!({"metadata": {"name": "a"}})).await;
     for role in ["view", "edit", "admin"] {
         bind(&api, "a", role).await;
@@ -80,9 +80,9 @@ async fn the_past_needs_a_permission_of_its_own() {
         let reply = get(&api, name, &format!("/asof/{then}{path}")).await;
         assert_eq!(reply.code, code, "{name} {path}: {}", reply.body);
     }
-    let told = get(&api, "view", &format!("/asof/{then}{MAPS}")).await.json();
+    let returned = get(&api, "view", &format!("/asof/{then}{MAPS}")).await.json();
     let want = r#"moments.history.rutter.dev is forbidden: User "view" cannot get resource "moments" in API group "history.rutter.dev" in the namespace "a": reading the past needs this permission, which the roles admin and edit have"#;
-    assert_eq!(told["message"], want);
+    assert_eq!(returned["message"], want);
     assert_eq!(get(&api, "view", MAPS).await.code, 200, "the present is theirs to read");
     let exact = format!("{MAPS}?resourceVersion={then}&resourceVersionMatch=Exact");
     let exact = get(&api, "view", &exact).await.json();
@@ -119,7 +119,7 @@ fn what_is_older_than_an_hour_is_for_those_who_may_read_the_past() {
         made(&api, MAPS, json!({"metadata": {"name": "l"}})).await;
         // This revision stays current for two hours, so it still counts as recent afterwards.
         let young = now(&api).await;
-        later.pass(HOUR * 2);
+        later.advance(HOUR * 2);
         made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
         // A continue token contains a revision. Forging one must not bypass the check.
         let token = |then: u64| {
@@ -157,7 +157,7 @@ fn values_of_old_secrets_are_not_shown() {
         assert_eq!(changed.code, 200, "{}", changed.body);
         let one = format!("/asof/{then}{SECRETS}/s");
         assert!(get(&api, "root", &one).await.body.contains("b2xk"), "what Kubernetes would still serve is shown");
-        later.pass(HOUR / 4);
+        later.advance(HOUR / 4);
         made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
         let found = get(&api, "root", &one).await.json();
         assert_eq!(found["data"], json!({"password": ""}));
@@ -208,25 +208,25 @@ async fn a_namespace_that_was_created_again_does_not_show_its_predecessor() {
     bind(&api, "a", "edit").await;
     let exact = format!("{MAPS}?resourceVersion={then}&resourceVersionMatch=Exact");
     let watch = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={then}");
-    for (name, asof, listed, told) in [("edit", 403, 410, false), ("root", 200, 200, true)] {
+    for (name, asof, listed, returned) in [("edit", 403, 410, false), ("root", 200, 200, true)] {
         let past = get(&api, name, &format!("/asof/{then}{MAPS}")).await;
         assert_eq!(past.code, asof, "{name}: {}", past.body);
         assert_eq!(get(&api, name, &exact).await.code, listed, "{name}");
         let events = get(&api, name, &watch).await.body;
-        assert_eq!(events.contains("theirs"), told, "{name}: {events}");
-        assert_eq!(events.contains("\"ERROR\""), !told, "{name}: {events}");
+        assert_eq!(events.contains("theirs"), returned, "{name}: {events}");
+        assert_eq!(events.contains("\"ERROR\""), !returned, "{name}: {events}");
     }
     let new = now(&api).await;
     assert_eq!(get(&api, "edit", &format!("/asof/{new}{MAPS}")).await.code, 200, "its own past is shown");
 }
 
-async fn open(api: &ApiServer, path: &str) -> Pieces {
+async fn open(api: &ApiServer, path: &str) -> Chunks {
     let user = Some(UserInfo::new("root", &["system:masters"]));
     let (method, uri, headers) = (Method::GET, path.parse().expect("a path"), HeaderMap::new());
     let response = api.handle(Request { method, uri, headers, body: Bytes::new(), user, from: None }).await;
     assert_eq!(response.code, 200, "{path}");
-    let Content::Pieces(pieces) = response.content else { panic!("a watch is pieces") };
-    pieces
+    let Content::Chunks(chunks) = response.content else { panic!("a watch is pieces") };
+    chunks
 }
 
 /// Every way in which client-go's informers and `kubectl get --watch` begin.
@@ -248,19 +248,19 @@ async fn a_watch_of_the_past_gives_its_state_and_then_nothing() {
         (format!("{initial}&resourceVersion={then}"), vec!["ADDED m", end]),
         ("sendInitialEvents=false&resourceVersionMatch=NotOlderThan".into(), vec![]),
     ] {
-        let mut pieces = open(&api, &format!("/asof/{then}{MAPS}?watch=1&{query}")).await;
-        let mut told = Vec::new();
+        let mut chunks = open(&api, &format!("/asof/{then}{MAPS}?watch=1&{query}")).await;
+        let mut returned = Vec::new();
         made(&api, MAPS, json!({"metadata": {"generateName": "later-"}})).await;
-        while let Some(piece) = rt::timeout(Duration::from_millis(100), pieces.next()).await {
-            let piece = piece.expect("the watch stays open");
-            for line in piece.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+        while let Some(chunk) = rt::timeout(Duration::from_millis(100), chunks.next()).await {
+            let chunk = chunk.expect("the watch stays open");
+            for line in chunk.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
                 let event: Value = serde_json::from_slice(line).expect("an event");
                 let meta = &event["object"]["metadata"];
                 let name = meta["name"].as_str().or(meta["annotations"]["k8s.io/initial-events-end"].as_str());
-                told.push(format!("{} {}", event["type"].as_str().expect("a type"), name.unwrap_or_default()));
+                returned.push(format!("{} {}", event["type"].as_str().expect("a type"), name.unwrap_or_default()));
             }
         }
-        assert_eq!(told, want, "{query}");
+        assert_eq!(returned, want, "{query}");
     }
     let future = get(&api, "root", &format!("/asof/{then}{MAPS}?watch=1&resourceVersion={}", then + 2)).await;
     assert_eq!(future.code, 504, "{}", future.body);
@@ -319,13 +319,13 @@ async fn forms_and_kinds_are_those_of_the_past() {
     let uri = format!("/asof/{before}/api/v1/namespaces").parse().expect("a path");
     let user = Some(UserInfo::new("root", &["system:masters"]));
     let request = Request { method: Method::GET, uri, headers, body: Bytes::new(), user, from: None };
-    let (code, _, body) = serve::whole(api.handle(request).await).await;
+    let (code, _, body) = serve::read_response(api.handle(request).await).await;
     assert!(code == 200 && body.starts_with(b"k8s\0"), "{code}");
 }
 
 /// `rutter asof` uses this to resolve a moment to a revision.
 #[tokio::test]
-async fn a_moment_is_told_as_a_revision() {
+async fn a_moment_is_resolved_to_a_revision() {
     let api = with_roles().await;
     let then = now(&api).await;
     let moments = "/apis/history.rutter.dev/v1/namespaces/a/moments";

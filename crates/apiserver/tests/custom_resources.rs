@@ -1,7 +1,7 @@
 //! Custom resources: validating and establishing definitions; pruning, defaulting, validating and selecting objects;
 //! multiple versions; name conflicts; deleting a definition.
 
-use crate::serve::{Reply, alone, ask};
+use crate::serve::{Reply, ask, standalone};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ async fn define(server: &ApiServer, definition: &Value) -> Value {
 }
 
 async fn boats() -> ApiServer {
-    let server = alone().await;
+    let server = standalone().await;
     define(&server, &definition(vec![version("v1", true, spec())])).await;
     server
 }
@@ -66,7 +66,7 @@ fn condition(definition: &Value, kind: &str) -> String {
 
 #[tokio::test]
 async fn a_definition_is_served_by_the_answer_to_its_create() {
-    let server = alone().await;
+    let server = standalone().await;
     let made = define(&server, &definition(vec![version("v1", true, spec())])).await;
     assert_eq!(condition(&made, "NamesAccepted"), "True NoConflicts");
     assert_eq!(condition(&made, "Established"), "True InitialNamesAccepted");
@@ -82,8 +82,8 @@ async fn a_definition_is_served_by_the_answer_to_its_create() {
 }
 
 #[tokio::test]
-async fn what_is_no_definition_is_refused() {
-    let server = alone().await;
+async fn invalid_definitions_are_rejected() {
+    let server = standalone().await;
     let sound = || definition(vec![version("v1", true, spec())]);
     type Spoil = fn(&mut Value);
     let rows: [(Spoil, &str); 14] = [
@@ -159,9 +159,9 @@ async fn what_is_no_definition_is_refused() {
     for (spoil, want) in rows {
         let mut bad = sound();
         spoil(&mut bad);
-        let told = post(&server, DEFINITIONS, &bad).await;
-        assert_eq!(told.code, 422, "{want}: {}", told.body);
-        let message = told.json()["message"].as_str().unwrap_or_default().to_owned();
+        let returned = post(&server, DEFINITIONS, &bad).await;
+        assert_eq!(returned.code, 422, "{want}: {}", returned.body);
+        let message = returned.json()["message"].as_str().unwrap_or_default().to_owned();
         assert!(message.contains(want), "{want}\n{message}");
     }
     let mut approved = sound();
@@ -223,21 +223,21 @@ async fn objects_are_pruned_defaulted_and_judged() {
             "spec.hull.metadata.labels: Invalid value",
         ),
     ] {
-        let told = post(&server, BOATS, &boat("b", &spec)).await;
-        assert_eq!(told.code, 422, "{want}: {}", told.body);
-        let message = told.json()["message"].as_str().unwrap_or_default().to_owned();
+        let returned = post(&server, BOATS, &boat("b", &spec)).await;
+        assert_eq!(returned.code, 422, "{want}: {}", returned.body);
+        let message = returned.json()["message"].as_str().unwrap_or_default().to_owned();
         assert!(message.contains(want), "{want}\n{message}");
     }
 }
 
 #[tokio::test]
-async fn unknown_and_doubled_fields_are_told() {
+async fn unknown_and_duplicate_fields_are_reported() {
     let server = boats().await;
     let strict = format!("{BOATS}?fieldValidation=Strict");
     let body = r#"{"apiVersion": "rutter.dev/v1", "kind": "Boat", "metadata": {"name": "a", "odd": 1}, "spec": {"masts": 1, "masts": 2, "sail": 1,
         "hull": {"apiVersion": "v1", "kind": "H", "metadata": {"odd": 2}}}}"#;
-    let told = ask(&server, "POST", &strict, &[], body).await;
-    assert_eq!(told.code, 400);
+    let returned = ask(&server, "POST", &strict, &[], body).await;
+    assert_eq!(returned.code, 400);
     for part in [
         "strict decoding error: ",
         "unknown field \\\"metadata.odd\\\"",
@@ -245,7 +245,7 @@ async fn unknown_and_doubled_fields_are_told() {
         "unknown field \\\"spec.sail\\\"",
         "unknown field \\\"spec.hull.metadata.odd\\\"",
     ] {
-        assert!(told.body.contains(part), "{part}: {}", told.body);
+        assert!(returned.body.contains(part), "{part}: {}", returned.body);
     }
     let warned = ask(&server, "POST", BOATS, &[], body).await;
     assert_eq!((warned.code, warned.headers.get_all("warning").iter().count()), (201, 4), "{:?}", warned.headers);
@@ -258,20 +258,20 @@ async fn unknown_and_doubled_fields_are_told() {
     };
     let head = "\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\n";
     assert_eq!(head.lines().count(), 5);
-    let told = applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\nodd: 1\n").await;
+    let returned = applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\nodd: 1\n").await;
     let want =
         "failed to create typed patch object (default/b; rutter.dev/v1, Kind=Boat): .odd: field not declared in schema";
-    assert_eq!((told.code, told.json()["message"].as_str()), (500, Some(want)), "{}", told.body);
-    let told = applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\n  odd: 1\n").await;
-    assert!(told.body.contains(".metadata.odd: field not declared in schema"), "{}", told.body);
-    let told =
+    assert_eq!((returned.code, returned.json()["message"].as_str()), (500, Some(want)), "{}", returned.body);
+    let returned = applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\n  odd: 1\n").await;
+    assert!(returned.body.contains(".metadata.odd: field not declared in schema"), "{}", returned.body);
+    let returned =
         applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\nspec:\n  masts: 1\n  masts: 2\n").await;
-    assert_eq!(told.code, 400);
-    assert!(told.body.contains(r#"line 8: key \"masts\" already set in map"#), "{}", told.body);
+    assert_eq!(returned.code, 400);
+    assert!(returned.body.contains(r#"line 8: key \"masts\" already set in map"#), "{}", returned.body);
 }
 
 #[tokio::test]
-async fn what_was_wrong_and_is_not_touched_does_not_stand_in_the_way() {
+async fn validation_ratchets_unchanged_fields() {
     let server = boats().await;
     let made =
         post(&server, BOATS, &boat("a", &json!({"sails": [{"id": "m", "area": 90}, {"id": "j", "area": 10}]}))).await;
@@ -298,7 +298,7 @@ async fn what_was_wrong_and_is_not_touched_does_not_stand_in_the_way() {
 
 #[tokio::test]
 async fn a_kind_has_its_subresources_and_columns() {
-    let server = alone().await;
+    let server = standalone().await;
     let mut one = version("v1", true, spec());
     one["subresources"] = json!({"status": {}, "scale": {"specReplicasPath": ".spec.masts", "statusReplicasPath": ".status.masts",
         "labelSelectorPath": ".status.selector"}});
@@ -344,7 +344,7 @@ async fn a_kind_has_its_subresources_and_columns() {
 
 #[tokio::test]
 async fn versions_stand_side_by_side() {
-    let server = alone().await;
+    let server = standalone().await;
     let mut old = version("v1beta1", false, spec());
     old["deprecated"] = true.into();
     define(&server, &definition(vec![old, version("v1", true, spec())])).await;
@@ -381,8 +381,8 @@ async fn names_are_given_once() {
 }
 
 #[tokio::test]
-async fn many_kinds_come_and_go() {
-    let server = alone().await;
+async fn many_kinds_are_created_and_deleted() {
+    let server = standalone().await;
     for number in 0..70 {
         let mut one = definition(vec![version("v1", true, spec())]);
         one["metadata"]["name"] = format!("b{number}s.rutter.dev").into();
@@ -414,8 +414,8 @@ async fn many_kinds_come_and_go() {
 }
 
 #[tokio::test]
-async fn rules_that_are_not_evaluated_are_kept_and_told_of() {
-    let server = alone().await;
+async fn unevaluated_rules_are_stored_with_a_warning() {
+    let server = standalone().await;
     let mut ruled = version("v1", true, spec());
     ruled["schema"]["openAPIV3Schema"]["x-kubernetes-validations"] = json!([{"rule": "true"}]);
     let made = post(&server, DEFINITIONS, &definition(vec![ruled])).await;

@@ -65,9 +65,9 @@ async fn serve(answer: impl Fn(&str) -> Answer) -> (String, String) {
     (url, authority)
 }
 
-async fn server(trust: AuthenticationConfig) -> ApiServer {
+async fn server(authentication: AuthenticationConfig) -> ApiServer {
     let member = consensus::Member::standalone();
-    let server = ApiServer::new(ServerConfig { trust, ..ServerConfig::new(member) });
+    let server = ApiServer::new(ServerConfig { authentication, ..ServerConfig::new(member) });
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("founded");
     server
 }
@@ -84,9 +84,9 @@ fn indented(pem: &str) -> String {
 }
 
 #[tokio::test]
-async fn an_issuer_says_who_asks() {
+async fn an_issuer_authenticates_its_tokens() {
     let signers: [Arc<Signer>; 2] = [Arc::new(Signer::from_seed(&[1; 32])), Arc::new(Signer::from_seed(&[2; 32]))];
-    let keys = Arc::new(Mutex::new(vec![signers[0].key().shown()]));
+    let keys = Arc::new(Mutex::new(vec![signers[0].key().to_jwk()]));
     let fetched = Arc::new(AtomicUsize::new(0));
     let (shown, counted) = (keys.clone(), fetched.clone());
     let (url, authority) = serve(move |url| {
@@ -130,14 +130,14 @@ async fn an_issuer_says_who_asks() {
         assert_eq!(who(&server, &signers[0].sign(&claims)).await, Err(401), "{member}: {}", claims[member]);
     }
     assert_eq!(fetched.load(Ordering::SeqCst), 1, "the keys are kept");
-    keys.lock().expect("unpoisoned").push(signers[1].key().shown());
+    keys.lock().expect("unpoisoned").push(signers[1].key().to_jwk());
     assert_eq!(who(&server, &signers[1].sign(&good)).await, Err(401), "an issuer is not asked at every strange token");
     assert_eq!(fetched.load(Ordering::SeqCst), 1);
     assert_eq!(who(&server, &signers[0].sign(&good)).await, Ok(want));
 }
 
 #[tokio::test]
-async fn a_webhook_says_who_asks() {
+async fn a_webhook_authenticates_its_tokens() {
     let asked = Arc::new(AtomicUsize::new(0));
     let counted = asked.clone();
     let (url, authority) = serve(move |_| {
@@ -175,7 +175,7 @@ async fn a_webhook_says_who_asks() {
 }
 
 #[test]
-fn what_an_operator_writes_wrongly_is_told() {
+fn invalid_configuration_is_reported() {
     let file = |jwt: &str| format!("kind: AuthenticationConfiguration\njwt: [{jwt}]\n");
     let issuer = "issuer: {url: 'https://a', audiences: [x]}";
     let table = [

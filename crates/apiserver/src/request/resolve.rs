@@ -1,0 +1,80 @@
+//! Resolves a request against the served kinds: finds its kind, chooses the response format, and checks the path.
+use crate::encoding::negotiation::{self, ResponseFormat, SupportedFormats};
+use crate::http::request::Request;
+use crate::read::consistency;
+use crate::request::info::RequestInfo;
+use crate::request::resource::{no_resource, not_allowed};
+use crate::state::ServerState;
+use crate::streams;
+use api::kind::Kind;
+use api::status::Status;
+use hyper::header::ACCEPT;
+use std::sync::Arc;
+use store::view::View;
+
+/// The target's kind, now or in the view `past`.
+///
+/// # Errors
+/// 404 if the kind is not served, 503 if a follower cannot confirm that.
+pub async fn kind(state: &ServerState, target: &RequestInfo, past: Option<&View>) -> Result<Arc<Kind>, Status> {
+    if let Some(past) = past {
+        return kind_in(state, past, target).ok_or_else(no_resource);
+    }
+    if let Some(kind) = kind_in(state, &state.member().view(), target) {
+        return Ok(kind);
+    }
+    if state.member().leading().is_some() {
+        return Err(no_resource());
+    }
+    // This follower may not have applied a new CustomResourceDefinition yet.
+    kind_in(state, &*consistency::newest(state).await?, target).ok_or_else(no_resource)
+}
+
+/// The target's kind, if it is served in `view`.
+#[must_use]
+pub fn kind_in(state: &ServerState, view: &View, target: &RequestInfo) -> Option<Arc<Kind>> {
+    state.kinds(view).get(&target.group, &target.version, &target.resource).cloned()
+}
+
+/// # Errors
+/// 406 if the client accepts none of the formats of this kind and verb.
+pub fn response_format(
+    http: &Request,
+    kind: &Kind,
+    target: &RequestInfo,
+    verb: &str,
+) -> Result<ResponseFormat, Status> {
+    if streams::is_stream(target) {
+        return Ok(ResponseFormat::Json);
+    }
+    let accept = http.header(ACCEPT);
+    if !kind.custom() {
+        negotiation::check_acceptable(accept, matches!(verb, "list" | "watch"))?;
+    }
+    let returns_object = matches!(&*target.subresource, "" | "scale")
+        || kind.subresource(&target.subresource).is_some_and(|subresource| subresource.kind == kind.kind);
+    let supported = SupportedFormats {
+        converted: kind.stored() && returns_object,
+        protobuf: !kind.custom(),
+        watch: verb == "watch",
+    };
+    negotiation::response_format(accept, supported)
+}
+
+/// # Errors
+/// 404 or 405 if the path does not match the kind's scope, 400 for a name that no object can have.
+pub fn check_path(kind: &Kind, target: &RequestInfo, verb: &str) -> Result<(), Status> {
+    let name = target.name.as_str();
+    // Only list and watch work across all namespaces.
+    if kind.namespaced && target.namespace.is_empty() && !matches!(verb, "list" | "watch") {
+        return Err(if name.is_empty() { not_allowed() } else { no_resource() });
+    }
+    if !kind.namespaced && !target.namespace.is_empty() {
+        return Err(no_resource());
+    }
+    let errors = if kind.stored() { api::validation::names::path_segment(name) } else { Vec::new() };
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(Status::bad_request(format!("Name parameter invalid: {name:?}: {}", errors.join(";"))))
+}
