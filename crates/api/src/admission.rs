@@ -1,6 +1,7 @@
-//! Kubernetes' admission: what a cluster makes of a new or changed object before it is kept, and what it refuses. Here stand the plug-ins
-//! that hold for whatever is made, by clients or by controllers; those that ask who asks stand in the API server. Each is a function of the
-//! request, the object and one view: it reads no clock and changes nothing but the object that it is given.
+//! The pure admission plug-ins, and the mutating and validating passes that run them.
+//!
+//! A plug-in is a function of the request, the object and one view. It reads no clock and changes only the object.
+//! Plug-ins that depend on the user are in the API server.
 pub mod default_ingress_class;
 pub mod default_storage_class;
 pub mod default_toleration_seconds;
@@ -28,7 +29,7 @@ use request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plug
 use serde_json::Value;
 use std::sync::LazyLock;
 
-/// The plug-ins that controllers' objects pass too, in Kubernetes' order.
+/// The plug-ins that also apply to objects created by controllers, in Kubernetes' order.
 pub const SHARED: [&Plugin; 9] = [
     &limit_ranger::PLUGIN,
     &service_account::PLUGIN,
@@ -43,18 +44,18 @@ pub const SHARED: [&Plugin; 9] = [
 
 static CONTROLLER_MANAGER: LazyLock<UserInfo> = LazyLock::new(|| UserInfo::new("system:kube-controller-manager", &[]));
 
-/// The mutating pass: each plug-in in turn may complete the object.
+/// Runs the mutating pass.
 ///
 /// # Errors
-/// The first refusal.
+/// The first rejection.
 pub fn admit(order: &[&Plugin], request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {
     order.iter().filter_map(|plugin| plugin.admit).try_for_each(|admit| admit(request, object))
 }
 
-/// The validating pass over the object as it will be kept.
+/// Runs the validating pass on the object as it will be stored.
 ///
 /// # Errors
-/// The first refusal.
+/// The first rejection.
 pub fn validate(
     order: &[&Plugin],
     request: &AdmissionRequest<'_>,
@@ -67,11 +68,11 @@ pub fn validate(
     Ok(notes)
 }
 
-/// Both passes over an object that a controller makes: it may do everything, and who asks does not matter. A refusal calls the object
-/// `called`: a name that is drawn anew each time would make each refusal another.
+/// Runs both passes on an object that a controller creates. Every authorization check succeeds. Errors name the object
+/// `called`, because a generated name would make the message different on each attempt.
 ///
 /// # Errors
-/// The first refusal, as a client would be told it.
+/// The first rejection, as a client would receive it.
 pub fn admit_controller_object(
     kind: &Kind,
     cluster: &dyn ObjectReader,

@@ -1,4 +1,4 @@
-//! Which moment of the past is meant: what follows `/asof/` in a path, and what `rutter asof` is given.
+//! A point in the cluster's history, as given after `/asof/` in a URL or to `rutter asof`.
 use crate::revision::Millis;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,32 +1,31 @@
-//! The audit policy (audit.k8s.io/v1 `Policy`): of which requests is what remembered. It decides from facts that are handed in, and
-//! writes nothing.
+//! Parses and evaluates an audit policy (audit.k8s.io/v1 `Policy`). The API server writes the audit log.
 use crate::authorization::AuthorizationAttributes;
 use crate::codec::yaml;
 use serde_json::Value;
 
-/// How much of a request is remembered; each level includes those before it.
+/// How much of a request is logged. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     #[default]
     None,
     Metadata,
-    /// With the body that was sent.
+    /// Adds the request body.
     Request,
-    /// With the body that was answered too.
+    /// Adds the response body.
     RequestResponse,
 }
 
-/// When in a request's life an event is written.
+/// The stage of a request at which an audit event is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     RequestReceived,
-    /// Of watches and streams: their headers are out.
+    /// The response headers of a watch or stream were sent.
     ResponseStarted,
     ResponseComplete,
     Panic,
 }
 
-/// What a rule looks at: who attempts what.
+/// The user and the request that rules are matched against.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts<'a> {
     pub user: &'a str,
@@ -34,30 +33,30 @@ pub struct Facts<'a> {
     pub attempt: AuthorizationAttributes<'a>,
 }
 
-/// Subresources of pods through which somebody acts within a pod, of which nothing stands in the log.
-const WITHIN: [&str; 3] = ["exec", "attach", "portforward"];
+/// Pod subresources that give access to a running pod and leave no entry in the Raft log.
+const ALWAYS_AUDITED: [&str; 3] = ["exec", "attach", "portforward"];
 
-/// Rules, the first that matches decides; what none matches is not remembered, unless it acts within a pod.
+/// The first matching rule decides. Unmatched requests are not logged, except exec, attach and port-forward.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
-    rules: Vec<Rule>,
+    rules: Vec<AuditRule>,
     omit_stages: Vec<Stage>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Rule {
+struct AuditRule {
     level: Level,
     users: Vec<String>,
     groups: Vec<String>,
     verbs: Vec<String>,
-    resources: Vec<Resources>,
+    resources: Vec<GroupResources>,
     namespaces: Vec<String>,
     paths: Vec<String>,
     omit_stages: Vec<Stage>,
 }
 
 #[derive(Clone, Debug)]
-struct Resources {
+struct GroupResources {
     group: String,
     resources: Vec<String>,
     names: Vec<String>,
@@ -96,26 +95,26 @@ impl Stage {
 }
 
 impl Policy {
-    /// A policy as users write it, YAML or JSON.
+    /// Parses a policy in YAML or JSON.
     ///
     /// # Errors
-    /// What is wrong with it, and where.
+    /// A message that names the invalid part.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         let value = yaml::parse(text).map_err(|status| status.message.clone())?.value;
         if value["apiVersion"] != "audit.k8s.io/v1" || value["kind"] != "Policy" {
-            return Err("it must say apiVersion: audit.k8s.io/v1 and kind: Policy".into());
+            return Err("the policy must have apiVersion: audit.k8s.io/v1 and kind: Policy".into());
         }
         let rules = value["rules"].as_array().filter(|rules| !rules.is_empty()).ok_or("it has no rules")?;
-        let read = |(at, rule): (usize, &Value)| Rule::read(rule).map_err(|why| format!("rules[{at}]: {why}"));
+        let read = |(at, rule): (usize, &Value)| AuditRule::read(rule).map_err(|why| format!("rules[{at}]: {why}"));
         let rules = rules.iter().enumerate().map(read).collect::<Result<_, _>>()?;
         Ok(Self { rules, omit_stages: stages(&value["omitStages"])? })
     }
 
-    /// How much is remembered of a request, and whether at `stage`. Exec, attach and port-forward are remembered whatever the rules say.
+    /// Returns the level of a request at `stage`. Exec, attach and port-forward are logged regardless of the rules.
     #[must_use]
     pub fn level(&self, facts: &Facts<'_>, stage: Stage) -> Level {
         let what = &facts.attempt;
-        let within = what.group.is_empty() && what.resource == "pods" && WITHIN.contains(&what.subresource);
+        let within = what.group.is_empty() && what.resource == "pods" && ALWAYS_AUDITED.contains(&what.subresource);
         let least = if within && stage != Stage::RequestReceived { Level::Metadata } else { Level::None };
         match self.rules.iter().find(|rule| rule.matches(facts)) {
             Some(rule) if !self.omit_stages.contains(&stage) && !rule.omit_stages.contains(&stage) => {
@@ -126,12 +125,12 @@ impl Policy {
     }
 }
 
-impl Rule {
+impl AuditRule {
     fn read(value: &Value) -> Result<Self, String> {
         let level = value["level"].as_str().and_then(Level::parse);
         let resources = value["resources"].as_array().into_iter().flatten().map(|one| {
             let group = one["group"].as_str().unwrap_or_default().to_owned();
-            Ok(Resources { group, resources: texts(&one["resources"])?, names: texts(&one["resourceNames"])? })
+            Ok(GroupResources { group, resources: texts(&one["resources"])?, names: texts(&one["resourceNames"])? })
         });
         let rule = Self {
             level: level.ok_or("level must be None, Metadata, Request or RequestResponse")?,
@@ -144,7 +143,7 @@ impl Rule {
             omit_stages: stages(&value["omitStages"])?,
         };
         if !rule.paths.is_empty() && !(rule.resources.is_empty() && rule.namespaces.is_empty()) {
-            return Err("a rule is of resources or of nonResourceURLs, not of both".into());
+            return Err("a rule may have resources or nonResourceURLs, but not both".into());
         }
         Ok(rule)
     }
@@ -168,7 +167,7 @@ impl Rule {
     }
 }
 
-impl Resources {
+impl GroupResources {
     fn matches(&self, what: &AuthorizationAttributes<'_>) -> bool {
         if self.group != what.group {
             return false;
@@ -189,23 +188,23 @@ impl Resources {
     }
 }
 
-/// `*` alone is every path, at the end whatever follows.
+/// A trailing `*` matches any suffix.
 fn path_matches(pattern: &str, path: &str) -> bool {
     pattern == path || pattern.strip_suffix('*').is_some_and(|head| path.starts_with(head))
 }
 
 fn texts(value: &Value) -> Result<Vec<String>, String> {
     let Some(list) = value.as_array() else {
-        return if value.is_null() { Ok(Vec::new()) } else { Err(format!("{value} must be a list of texts")) };
+        return if value.is_null() { Ok(Vec::new()) } else { Err(format!("{value} must be a list of strings")) };
     };
-    list.iter().map(|text| text.as_str().map(str::to_owned).ok_or_else(|| format!("{text} must be a text"))).collect()
+    list.iter().map(|text| text.as_str().map(str::to_owned).ok_or_else(|| format!("{text} must be a string"))).collect()
 }
 
 fn stages(value: &Value) -> Result<Vec<Stage>, String> {
     let known = |text: String| {
         let found = Stage::ALL.into_iter().find(|stage| stage.text() == text);
         found.ok_or_else(|| {
-            format!("{text:?} is no stage; there are RequestReceived, ResponseStarted, ResponseComplete and Panic")
+            format!("{text:?} is not a stage; use RequestReceived, ResponseStarted, ResponseComplete or Panic")
         })
     };
     texts(value)?.into_iter().map(known).collect()
@@ -239,7 +238,7 @@ rules:
   userGroups: [auditors]
 "#;
 
-    /// Of `user verb group resource subresource namespace name`, `-` is empty; a path stands alone.
+    /// `text` is `user verb group resource subresource namespace name` or `user verb path`; `-` means empty.
     fn level(policy: &Policy, text: &str) -> Level {
         let words: Vec<&str> = text.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
         let groups = [Box::from("auditors")];
@@ -303,12 +302,12 @@ rules:
     fn a_bad_policy_says_what_is_wrong_and_where() {
         let head = "apiVersion: audit.k8s.io/v1\nkind: Policy\n";
         let table = [
-            ("kind: Policy", "it must say apiVersion"),
+            ("kind: Policy", "the policy must have apiVersion"),
             (head, "it has no rules"),
             (&format!("{head}rules: [{{level: Meta}}]"), "rules[0]: level must be"),
             (&format!("{head}rules: [{{level: None, verbs: get}}]"), "rules[0]: \"get\" must be a list"),
-            (&format!("{head}rules: [{{level: None, omitStages: [Early]}}]"), "rules[0]: \"Early\" is no stage"),
-            (&format!("{head}rules: [{{level: None, namespaces: [a], nonResourceURLs: [/b]}}]"), "not of both"),
+            (&format!("{head}rules: [{{level: None, omitStages: [Early]}}]"), "rules[0]: \"Early\" is not a stage"),
+            (&format!("{head}rules: [{{level: None, namespaces: [a], nonResourceURLs: [/b]}}]"), "but not both"),
             ("{", ""),
         ];
         for (text, want) in table {

@@ -1,7 +1,7 @@
-//! Something that somebody wants to do, as permissions, admission and the audit policy speak of it (Kubernetes' authorizer attributes). It
-//! does not say whether they may.
+//! The attributes of a request (Kubernetes: `authorizer.Attributes`), as used by authorization, admission and the audit
+//! policy.
 
-/// A verb on a resource, or on a path that is none.
+/// A verb on a resource or on a non-resource URL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AuthorizationAttributes<'a> {
     pub verb: &'a str,
@@ -10,14 +10,14 @@ pub struct AuthorizationAttributes<'a> {
     pub subresource: &'a str,
     pub namespace: &'a str,
     pub name: &'a str,
-    /// Set instead of a resource for paths that are none.
+    /// The URL path of a non-resource request; otherwise empty.
     pub path: &'a str,
-    /// What a field selector demands: path and value.
+    /// The equality requirements of the field selector, as path and value.
     pub fields: &'a [(String, String)],
 }
 
 impl<'a> AuthorizationAttributes<'a> {
-    /// The value that the field selector demands at `path`.
+    /// Returns the value that the field selector requires at `path`.
     #[must_use]
     pub fn demands(&self, path: &str) -> Option<&'a str> {
         self.fields.iter().find(|(known, _)| known == path).map(|(_, value)| value.as_str())

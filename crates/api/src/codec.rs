@@ -1,7 +1,4 @@
-//! Bodies into values and values into bodies: JSON, YAML, protobuf, Table. It knows shapes, not requests.
-//!
-//! `json::parse(bytes) -> Result<Parsed, Status>`, `yaml::parse(bytes) -> Result<Parsed, Status>`, `yaml::print(&Value)`,
-//! `protobuf::parse(bytes) -> Result<Value, Status>`, `table::columns(&Kind)`, `table::cells(&Kind, &Value, now)`.
+//! Decodes and encodes request and response bodies: JSON, YAML and protobuf.
 pub(crate) mod depth;
 pub mod json;
 pub mod parsed;

@@ -1,4 +1,5 @@
-//! What is asked of the log, and what came of it. Whole objects under conditions: facts, never code to be run again.
+//! The commands in the log and their outcomes. A command holds whole objects and preconditions, so replaying it runs no
+//! API logic.
 use crate::object::key::Key;
 use crate::object::{Body, Object};
 use crate::revision::{Millis, Revision};
@@ -12,15 +13,15 @@ pub struct CommandId(pub u128);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
     pub id: CommandId,
-    /// Who: a user name, `system:node:n1`, `system:controller:deployment`.
+    /// The user name, such as `system:node:n1` or `system:controller:deployment`.
     pub actor: Box<str>,
-    /// With what: a user agent, or the decider's name.
+    /// The user agent, or the controller's name.
     pub agent: Box<str>,
-    /// Why: the revision that provoked it; 0 when it came from outside.
+    /// The revision that triggered the command; 0 for a client's request.
     pub cause: Revision,
     /// The revision of the view its author had read; 0 if none.
     pub read: Revision,
-    /// What the author wants remembered of the decision (the scheduler's explanation); may be empty.
+    /// The author's reason, such as the scheduler's explanation; may be empty.
     pub note: Box<str>,
     pub writes: Vec<Write>,
 }
@@ -32,7 +33,7 @@ pub struct Write {
     pub change: Change,
 }
 
-/// What must hold of the key for the command to happen.
+/// The precondition of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     Absent,
@@ -46,32 +47,32 @@ pub enum Change {
     Delete,
 }
 
-/// What one frame of the log holds: commands, stamped by the leader that ordered them.
+/// One log entry: a batch of commands with the leader's timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Never before the entry before it.
+    /// Never earlier than the time of the previous entry.
     pub time: Millis,
     /// The leader's term.
     pub epoch: u64,
     pub commands: Vec<Command>,
 }
 
-/// What came of a command. The same on every member, and on a retry.
+/// The result of a command. It is the same on every member and on every retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It happened: its writes took the revisions `first ..= last`, in order (a write that changed nothing takes none).
+    /// The writes were applied at revisions `first ..= last`, in order. A write that changes nothing uses no revision.
     Done { first: Revision, last: Revision, objects: Vec<Arc<Object>> },
-    /// It did not: the condition of write `write` did not hold. Nothing was changed.
+    /// The precondition of the write at index `write` failed. Nothing was changed.
     Refused { write: u32, refusal: Refusal },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// `Absent` was asked and the object is there.
+    /// The condition was `Absent`, but the object exists.
     Exists,
-    /// `Exists` or `Revision` was asked and there is no object.
+    /// The condition was `Exists` or `Revision`, but the object does not exist.
     NotFound,
-    /// `Revision` was asked and the object has another.
+    /// The condition was `Revision`, but the object has a different revision.
     Conflict { current: Revision },
     /// The command was made by a deposed leader's clock or is malformed.
     Malformed(Box<str>),

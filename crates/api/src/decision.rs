@@ -1,26 +1,27 @@
-//! What a decider wants done, as plain values. Nothing here decides or submits: actor, cause and the revision read are added by who runs it.
+//! The result of a controller or the scheduler: proposed writes and a wake-up time. The controller manager adds the
+//! actor, the cause and the revision read, and submits the commands.
 use crate::command::Write;
 use crate::revision::Millis;
 
-/// One atomic command in the making: all its writes happen, or none.
+/// The writes of one atomic command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProposedCommand {
     pub writes: Vec<Write>,
-    /// What the decider wants remembered of its reasons (compact JSON, or a few words); may be empty.
+    /// The reason to record in the log, as compact JSON or a few words; may be empty.
     pub note: String,
 }
 
-/// What a decider made of one key at one view and time. Its drafts do not depend on each other: each may be refused alone,
-/// and a refused one is decided again from a newer view.
+/// The result of reconciling one key at one view and time. Its commands are independent. If one is refused, the key is
+/// reconciled again on a newer view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     pub drafts: Vec<ProposedCommand>,
-    /// Decide this key again at this time even if nothing happens until then.
+    /// Reconcile the key again at this time, even if nothing changes.
     pub wake_at: Option<Millis>,
 }
 
 impl Decision {
-    /// Nothing to do until something happens.
+    /// No writes and no wake-up.
     #[must_use]
     pub fn idle() -> Self {
         Self::default()
@@ -41,7 +42,7 @@ impl Decision {
         }
     }
 
-    /// Asks to be woken at `time`, or earlier if it already asked for that.
+    /// Requests a wake-up at `time`, unless an earlier one is already requested.
     pub fn wake(&mut self, time: Millis) {
         self.wake_at = Some(self.wake_at.map_or(time, |at| at.min(time)));
     }

@@ -1,14 +1,14 @@
-//! A Kubernetes Event: what a decider tells users in `kubectl describe`. Equal reports about one object share one Event, which counts them.
-//! Names come from what is said, so that a replay writes the same.
+//! Builds the Events that controllers record and `kubectl describe` shows. A repeated event increases the count of the
+//! existing Event. Names are derived from the content, so a replay produces the same writes.
 use crate::object::Object;
 use crate::object::key::Key;
 use crate::revision::Millis;
 use serde_json::{Value, json};
 
-/// What is told of an object.
+/// The content of an event about an object.
 #[derive(Clone, Copy, Debug)]
 pub struct KubernetesEvent<'a> {
-    /// Who tells it, as users know it: `deployment-controller`.
+    /// The reporting component, such as `deployment-controller`.
     pub component: &'a str,
     pub warning: bool,
     /// One word in CamelCase.
@@ -17,7 +17,7 @@ pub struct KubernetesEvent<'a> {
 }
 
 impl KubernetesEvent<'_> {
-    /// Where the Event about the decoded object `about` is kept: beside it, or in `default` if it has no namespace.
+    /// Returns the Event's key, in the namespace of `about`, or in `default` for a cluster-scoped object.
     #[must_use]
     pub fn key(&self, about: &Value) -> Key {
         let meta = |member: &str| about["metadata"][member].as_str().unwrap_or("");
@@ -28,12 +28,12 @@ impl KubernetesEvent<'_> {
             hasher.update(&[0]);
         }
         let hash = hasher.finalize().to_hex();
-        // A name has at most 253 bytes: leave room for the dot and the hash.
+        // A name has at most 253 bytes, including the dot and the hash.
         let stem: String = meta("name").chars().take(236).collect();
         Key::new("events", namespace, &format!("{stem}.{}", &hash[..16]))
     }
 
-    /// The Event itself; `old` is the one that is there already and is now counted once more.
+    /// Builds the Event, or increases the count of the existing Event `old`.
     #[must_use]
     pub fn value(&self, about: &Value, old: Option<&Object>, now: Millis) -> Value {
         if let Some(old) = old {

@@ -1,5 +1,5 @@
-//! Flow schemas and priority levels (KEP-1040): those that every cluster has, as data (`data/flow.txt`), and which schema a request belongs to.
-//! It queues nothing and counts nothing.
+//! API Priority and Fairness (KEP-1040): the default flow schemas and priority levels (`data/flow.txt`), and request
+//! classification. This module does no queuing.
 mod flow_schema;
 
 pub use flow_schema::{FlowSchema, Who};
@@ -7,23 +7,23 @@ pub use flow_schema::{FlowSchema, Who};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
-/// Where FlowSchemas are stored.
+/// The storage resource of FlowSchemas.
 pub const SCHEMAS: &str = "flowschemas.flowcontrol.apiserver.k8s.io";
-/// Where PriorityLevelConfigurations are stored.
+/// The storage resource of PriorityLevelConfigurations.
 pub const LEVELS: &str = "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io";
 
 const DATA: &str = include_str!("../data/flow.txt");
 const VERSION: &str = "flowcontrol.apiserver.k8s.io/v1";
 
-static OBJECTS: LazyLock<Vec<(&'static str, Value)>> = LazyLock::new(read);
+static OBJECTS: LazyLock<Vec<(&'static str, Value)>> = LazyLock::new(parse_defaults);
 
-/// Every level and schema that a cluster begins with, and where it is stored.
+/// Returns each default priority level and flow schema with its storage resource.
 #[must_use]
 pub fn objects() -> &'static [(&'static str, Value)] {
     &OBJECTS
 }
 
-fn read() -> Vec<(&'static str, Value)> {
+fn parse_defaults() -> Vec<(&'static str, Value)> {
     let mut objects: Vec<(&'static str, Value)> = Vec::new();
     for line in DATA.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let words: Vec<&str> = line.split_whitespace().collect();

@@ -1,37 +1,38 @@
-//! The part of kubectl's JSONPath that printer columns and scale paths use: `.a.b`, `['a.b']`, `[0]`, `[-1]`, `[*]`,
-//! `[?(@.type=="Ready")]`, `\.` in a name. It reads and never changes.
+//! The subset of kubectl's JSONPath that printer columns and scale paths use: `.a.b`, `['a.b']`, `[0]`, `[-1]`, `[*]`,
+//! `[?(@.type=="Ready")]`, and `\.` in a name.
 use serde_json::Value;
 
-/// What `path` finds in `value`, in order; nothing if the path is not understood.
+/// Returns the matches of `path` in order. An invalid path has no matches.
 #[must_use]
 pub fn find<'a>(path: &str, value: &'a Value) -> Vec<&'a Value> {
     let path = path.trim().trim_start_matches('{').trim_end_matches('}').trim_start_matches('$');
     let Some(steps) = steps(path) else { return Vec::new() };
     let mut found = vec![value];
     for step in steps {
-        found = found.into_iter().flat_map(|value| taken(&step, value)).collect();
+        found = found.into_iter().flat_map(|value| select(&step, value)).collect();
     }
     found
 }
 
-/// The first thing found.
+/// Returns the first match.
 #[must_use]
 pub fn first<'a>(path: &str, value: &'a Value) -> Option<&'a Value> {
     find(path, value).into_iter().next()
 }
 
-/// Whether the path is one that can be read.
+/// Whether the path starts with a dot and uses only supported syntax.
 #[must_use]
-pub fn understood(path: &str) -> bool {
+pub fn is_valid(path: &str) -> bool {
     path.starts_with('.') && steps(path).is_some()
 }
 
-/// Writes `new` at a path of plain names (`.spec.replicas`), making objects on the way; false if something else stands there.
+/// Writes `new` at a path of field names (`.spec.replicas`), creating missing objects. Returns false for any other
+/// path, or if a parent is not an object.
 pub fn set(path: &str, value: &mut Value, new: Value) -> bool {
     let Some(steps) = steps(path) else { return false };
     let mut at = value;
     for step in steps {
-        let Step::Name(name) = step else { return false };
+        let PathSegment::Name(name) = step else { return false };
         if at.is_null() {
             *at = Value::Object(serde_json::Map::new());
         }
@@ -43,25 +44,25 @@ pub fn set(path: &str, value: &mut Value, new: Value) -> bool {
 }
 
 #[derive(Debug, PartialEq)]
-enum Step {
+enum PathSegment {
     Name(String),
     Index(i64),
     All,
-    /// Items whose member (by names) equals the text, or does not.
+    /// A filter: the field path, the value, and true for `==` or false for `!=`.
     Where(Vec<String>, String, bool),
 }
 
-fn taken<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
+fn select<'a>(step: &PathSegment, value: &'a Value) -> Vec<&'a Value> {
     match (step, value) {
-        (Step::Name(name), Value::Object(members)) => members.get(name).into_iter().collect(),
-        (Step::Index(at), Value::Array(items)) => {
+        (PathSegment::Name(name), Value::Object(members)) => members.get(name).into_iter().collect(),
+        (PathSegment::Index(at), Value::Array(items)) => {
             let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
             let at = if *at < 0 { length + at } else { *at };
             usize::try_from(at).ok().and_then(|at| items.get(at)).into_iter().collect()
         }
-        (Step::All, Value::Array(items)) => items.iter().collect(),
-        (Step::All, Value::Object(members)) => members.values().collect(),
-        (Step::Where(names, wanted, equal), Value::Array(items)) => {
+        (PathSegment::All, Value::Array(items)) => items.iter().collect(),
+        (PathSegment::All, Value::Object(members)) => members.values().collect(),
+        (PathSegment::Where(names, wanted, equal), Value::Array(items)) => {
             let text = |item: &Value| {
                 let found = names.iter().try_fold(item, |at, name| at.get(name))?;
                 Some(found.as_str().map_or_else(|| found.to_string(), str::to_owned))
@@ -72,7 +73,7 @@ fn taken<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
     }
 }
 
-fn steps(path: &str) -> Option<Vec<Step>> {
+fn steps(path: &str) -> Option<Vec<PathSegment>> {
     let (mut steps, mut rest) = (Vec::new(), path);
     while !rest.is_empty() {
         if let Some(after) = rest.strip_prefix('.') {
@@ -80,17 +81,17 @@ fn steps(path: &str) -> Option<Vec<Step>> {
             match name.as_str() {
                 "" if tail.starts_with('[') || tail.is_empty() => {}
                 "" => return None,
-                "*" => steps.push(Step::All),
-                _ => steps.push(Step::Name(name)),
+                "*" => steps.push(PathSegment::All),
+                _ => steps.push(PathSegment::Name(name)),
             }
             rest = tail;
         } else if let Some(after) = rest.strip_prefix('[') {
-            let end = closing(after)?;
-            steps.push(bracket(after[..end].trim())?);
+            let end = find_closing_bracket(after)?;
+            steps.push(parse_bracket(after[..end].trim())?);
             rest = &after[end + 1..];
         } else if steps.is_empty() {
             let (name, tail) = name(rest);
-            steps.push(Step::Name(name));
+            steps.push(PathSegment::Name(name));
             rest = tail;
         } else {
             return None;
@@ -112,8 +113,8 @@ fn name(text: &str) -> (String, &str) {
     (out, "")
 }
 
-/// Where the bracket ends, quotes and inner brackets passed over.
-fn closing(text: &str) -> Option<usize> {
+/// Finds the closing bracket, skipping quoted text and nested brackets.
+fn find_closing_bracket(text: &str) -> Option<usize> {
     let (mut quote, mut depth) = (None, 0);
     for (at, c) in text.char_indices() {
         match (quote, c) {
@@ -129,12 +130,12 @@ fn closing(text: &str) -> Option<usize> {
     None
 }
 
-fn bracket(text: &str) -> Option<Step> {
+fn parse_bracket(text: &str) -> Option<PathSegment> {
     if text == "*" {
-        return Some(Step::All);
+        return Some(PathSegment::All);
     }
     if let Some(name) = quoted(text) {
-        return Some(Step::Name(name.to_owned()));
+        return Some(PathSegment::Name(name.to_owned()));
     }
     if let Some(filter) = text.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
         let (path, value, equal) = match (filter.split_once("=="), filter.split_once("!=")) {
@@ -143,11 +144,16 @@ fn bracket(text: &str) -> Option<Step> {
             (None, None) => return None,
         };
         let path = path.trim().strip_prefix('@')?;
-        let names = steps(path)?.into_iter().map(|step| if let Step::Name(name) = step { Some(name) } else { None });
+        let names =
+            steps(path)?.into_iter().map(|step| if let PathSegment::Name(name) = step { Some(name) } else { None });
         let value = value.trim();
-        return Some(Step::Where(names.collect::<Option<_>>()?, quoted(value).unwrap_or(value).to_owned(), equal));
+        return Some(PathSegment::Where(
+            names.collect::<Option<_>>()?,
+            quoted(value).unwrap_or(value).to_owned(),
+            equal,
+        ));
     }
-    text.parse().ok().map(Step::Index)
+    text.parse().ok().map(PathSegment::Index)
 }
 
 fn quoted(text: &str) -> Option<&str> {
@@ -156,7 +162,7 @@ fn quoted(text: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{find, set, understood};
+    use super::{find, is_valid, set};
     use proptest::prelude::*;
     use serde_json::json;
 
@@ -187,7 +193,7 @@ mod tests {
         assert!(set(".spec.replicas", &mut value, json!(2)));
         assert_eq!(value, json!({"spec": {"replicas": 2}}));
         assert!(!set(".spec.replicas.x", &mut value, json!(1)) && !set(".a[0]", &mut value, json!(1)));
-        assert!(understood(".a.b") && !understood("a") && !understood(".a[") && !understood(".a..b"));
+        assert!(is_valid(".a.b") && !is_valid("a") && !is_valid(".a[") && !is_valid(".a..b"));
     }
 
     proptest! {

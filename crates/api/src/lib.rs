@@ -1,4 +1,5 @@
-//! What things are: objects, keys, commands, events, the record in the log, kinds and their schemas. It thinks: no clock, no random, no I/O.
+//! The Kubernetes API as data and pure functions: objects, kinds, validation, admission, patches, codecs, and the
+//! commands and records of the log. This crate uses no clock, random numbers or I/O.
 pub mod admission;
 pub mod as_of;
 pub mod audit;

@@ -1,4 +1,4 @@
-//! An object as the state holds it: its canonical JSON, made once, and its facet. Nothing here decodes more than it is asked for.
+//! A stored object: its canonical JSON, encoded once, and its facet. The JSON is decoded only on demand.
 pub mod facet;
 pub mod key;
 pub mod uid;
@@ -11,9 +11,11 @@ use bytes::Bytes;
 use serde_json::Value;
 use std::fmt::Write as _;
 
-/// What a writer hands over: canonical JSON with one hole, where the fold puts `creationTimestamp`, `resourceVersion` and `uid`.
+/// An object as submitted: canonical JSON with a hole where the fold inserts `creationTimestamp`, `resourceVersion` and
+/// `uid`.
 ///
-/// `text` is `{"apiVersion":…,"kind":…,"metadata":{` then, at `hole`, `"name":…`: at least one member follows the hole.
+/// `text` starts with `{"apiVersion":…,"kind":…,"metadata":{` and continues at offset `hole` with `"name":…`, so at
+/// least one field follows the hole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Body {
     pub text: Bytes,
@@ -30,14 +32,16 @@ pub struct Object {
     pub revision: Revision,
     /// The whole object as JSON.
     pub bytes: Bytes,
-    /// Where the members that the fold wrote stand in `bytes`: what is outside is the body as submitted.
+    /// The range of `bytes` that the fold inserted. The rest is the submitted body.
     pub hole: (u32, u32),
     pub facet: Facet,
-    /// Its share of the state hash, [`hash`] of key and bytes. It is kept so that replacing the object need not hash it again.
+    /// The object's part of the state hash: [`hash`] of key and bytes. Cached, so that replacing the object does not
+    /// hash it again.
     pub hash: u128,
 }
 
-/// BLAKE3 over an object's key and bytes (which hold revision, uid and time), cut to 128 bits. Logs of all versions depend on it.
+/// BLAKE3 of an object's key and bytes (including revision, uid and time), truncated to 128 bits. Existing logs depend
+/// on this function, so it must not change.
 #[must_use]
 pub fn hash(key: &Key, bytes: &[u8]) -> u128 {
     let mut hasher = blake3::Hasher::new();
@@ -58,7 +62,7 @@ pub enum BodyError {
     NoKind,
     NoName,
     TooLarge(usize),
-    /// It nests more levels than can be read back.
+    /// It nests more deeply than the JSON parser accepts.
     TooDeep,
 }
 
@@ -81,10 +85,11 @@ impl std::fmt::Display for BodyError {
 impl std::error::Error for BodyError {}
 
 impl Body {
-    /// Makes the canonical text: apiVersion, kind, metadata first, all other members sorted; drops what the fold owns.
+    /// Builds the canonical JSON: apiVersion, kind and metadata first, then the other fields sorted. Fields that the
+    /// fold sets are dropped.
     ///
     /// # Errors
-    /// If `value` has no apiVersion, kind or metadata.name, is larger than an object may be, or nests too deeply.
+    /// If `value` lacks apiVersion, kind or metadata.name, is too large, or nests too deeply.
     pub fn new(value: &Value, facet: Facet) -> Result<Self, BodyError> {
         let top = value.as_object().ok_or(BodyError::NotAnObject)?;
         let meta = top.get("metadata").and_then(Value::as_object).ok_or(BodyError::NotAnObject)?;
@@ -121,7 +126,8 @@ impl Body {
         Ok(Self { text: text.into(), hole, facet })
     }
 
-    /// Fills the hole: the object at `revision`. Called by the fold, and for an answer that shows less of an object than it holds.
+    /// Fills the hole and returns the object at `revision`. Used by the fold, and for responses that omit part of an
+    /// object.
     #[must_use]
     pub fn join(&self, key: Key, uid: Uid, created: Millis, revision: Revision) -> Object {
         let hole = self.hole as usize;
@@ -140,7 +146,7 @@ impl Body {
 }
 
 impl Object {
-    /// The same object under another revision: what a watcher is sent when it is deleted.
+    /// Returns the object with another revision, for the watch event of its deletion.
     #[must_use]
     pub fn at(&self, revision: Revision) -> Self {
         let (start, end) = (self.hole.0 as usize, self.hole.1 as usize);
@@ -148,7 +154,7 @@ impl Object {
         Self { hash: hash(&self.key, &bytes), revision, bytes, hole: (self.hole.0, end), ..self.clone() }
     }
 
-    /// The object decoded. Objects in the state were made by `Body::new`, so this cannot fail; a damaged one reads as null.
+    /// Decodes the object. Stored objects come from `Body::new` and are valid JSON; corrupt bytes give null.
     #[must_use]
     pub fn value(&self) -> Value {
         crate::codec::json::value(&self.bytes).unwrap_or(Value::Null)

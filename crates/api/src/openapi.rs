@@ -1,10 +1,5 @@
-//! OpenAPI documents, made of the kinds and their structure: v3, one per group and version, and v2, one of all. Nothing here is
-//! served or kept.
-//!
-//! `index(&Kinds) -> Value` (paths with a hash of what the document is made of, so a client may keep it for ever);
-//! `document(&Kinds, group, version) -> Option<Value>` (built when asked for: some hundred kilobytes for the core group);
-//! `hash(&Kinds, group, version) -> String` (for the ETag);
-//! `document_v2(&Kinds) -> Value`, `protobuf_v2(&Value) -> Vec<u8>` (gnostic's form of it).
+//! Builds OpenAPI documents from the kinds and their schemas: one v3 document per group version, and one v2 document
+//! for all groups. The API server serves and caches them.
 mod gnostic;
 mod paths;
 mod schemas;
@@ -14,7 +9,7 @@ use crate::kind::{Kind, Schema};
 use crate::kinds::registry::KindRegistry;
 use serde_json::{Map, Value, json};
 
-/// `GET /openapi/v3`.
+/// Builds `GET /openapi/v3`. Each URL contains a content hash, so clients may cache the document forever.
 #[must_use]
 pub fn index(kinds: &KindRegistry) -> Value {
     let mut paths = Map::new();
@@ -29,7 +24,8 @@ pub fn index(kinds: &KindRegistry) -> Value {
     json!({ "paths": paths })
 }
 
-/// `GET /openapi/v3/apis/GROUP/VERSION`; `None` if nobody serves it.
+/// Builds `GET /openapi/v3/apis/GROUP/VERSION`, which is several hundred kilobytes for the core group. Returns `None`
+/// if the group version is not served.
 #[must_use]
 pub fn document(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
     let own: Vec<&Kind> = kinds.of(group, version).map(|kind| &**kind).collect();
@@ -38,13 +34,13 @@ pub fn document(kinds: &KindRegistry, group: &str, version: &str) -> Option<Valu
     }
     let mut paths = Map::new();
     for kind in &own {
-        paths::of(kind, &mut paths);
+        paths::add_kind(kind, &mut paths);
     }
     Some(json!({
         "openapi": "3.0.0",
         "info": {"title": "Kubernetes", "version": "v1.35.0"},
         "paths": paths,
-        "components": {"schemas": schemas::of(&own)},
+        "components": {"schemas": schemas::collect(&own)},
     }))
 }
 
@@ -56,16 +52,16 @@ pub fn document_v2(kinds: &KindRegistry) -> Value {
         .groups()
         .into_iter()
         .flat_map(|group| kinds.versions(group).into_iter().map(move |version| (group, version)));
-    v2::joined(versions.filter_map(|(group, version)| document(kinds, group, version)), &all)
+    v2::from_v3(versions.filter_map(|(group, version)| document(kinds, group, version)), &all)
 }
 
-/// That document as `com.github.proto-openapi.spec.v2`.
+/// Encodes the v2 document as `com.github.proto-openapi.spec.v2`.
 #[must_use]
 pub fn protobuf_v2(document: &Value) -> Vec<u8> {
-    gnostic::printed(document)
+    gnostic::encode(document)
 }
 
-/// Changes whenever the document would.
+/// Returns the ETag of a group version's document without building the document.
 #[must_use]
 pub fn hash(kinds: &KindRegistry, group: &str, version: &str) -> String {
     let mut hasher = blake3::Hasher::new();

@@ -1,27 +1,25 @@
-//! Kubernetes' resource quantities: `500m`, `1Gi`, `2e3`. Exact arithmetic on billionths; never a float.
-//!
-//! `Quantity::parse(&str) -> Result<Quantity, QuantityError>`, `canonical() -> String`, `thousandths() -> i64` (rounded up).
-//! Grammar and canonical form are those of `resource.Quantity` in Kubernetes' API conventions.
+//! Resource quantities such as `500m`, `1Gi` and `2e3`, with exact integer arithmetic in billionths. Grammar and
+//! canonical form are those of Kubernetes' `resource.Quantity`.
 use std::collections::BTreeMap;
 
 /// A ResourceList: quantities by name, such as `cpu`, `requests.memory` or `count/jobs.batch`.
 pub type Amounts = BTreeMap<String, Quantity>;
 
-/// An amount in billionths, and how it was written.
+/// An amount in billionths, and its notation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quantity {
     nanos: i128,
-    style: Style,
+    style: Notation,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Style {
+enum Notation {
     Decimal,
     Binary,
     Exponent,
 }
 
-/// Why a text is no quantity.
+/// Why a string is not a quantity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuantityError {
     /// Digits missing or misplaced.
@@ -72,12 +70,12 @@ impl Quantity {
         Ok(Self { nanos: if negative { -nanos } else { nanos }, style })
     }
 
-    /// The one way Kubernetes prints this amount: no fraction, the largest unit that loses nothing.
+    /// Formats the amount as Kubernetes does: an integer with the largest unit that keeps it exact.
     #[must_use]
     pub fn canonical(&self) -> String {
         match self.style {
-            Style::Binary if self.nanos.abs() >= 1_024 * NANOS => self.binary(),
-            Style::Exponent => self.exponent(),
+            Notation::Binary if self.nanos.abs() >= 1_024 * NANOS => self.binary(),
+            Notation::Exponent => self.exponent(),
             _ => self.decimal(),
         }
     }
@@ -95,16 +93,16 @@ impl Quantity {
         self.nanos < 0
     }
 
-    pub const ZERO: Self = Self { nanos: 0, style: Style::Decimal };
+    pub const ZERO: Self = Self { nanos: 0, style: Notation::Decimal };
 
-    /// So many whole ones.
+    /// Converts a count.
     #[must_use]
     pub fn of(count: usize) -> Self {
         let count = i128::try_from(count).unwrap_or(i128::MAX / NANOS);
-        Self { nanos: (count * NANOS).min(MAX), style: Style::Decimal }
+        Self { nanos: (count * NANOS).min(MAX), style: Notation::Decimal }
     }
 
-    /// The sum, capped as every amount is; it is printed as the first is, unless that is nothing.
+    /// Returns the sum, capped. It has the notation of `self`, unless `self` is zero.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         let style = if self.nanos == 0 { other.style } else { self.style };
@@ -116,7 +114,7 @@ impl Quantity {
         self.plus(Self { nanos: -other.nanos, ..other })
     }
 
-    /// So many times as much, capped.
+    /// Multiplies by `count`, capped.
     #[must_use]
     pub fn by(self, count: usize) -> Self {
         let count = i128::try_from(count).unwrap_or(i128::MAX);
@@ -133,7 +131,7 @@ impl Quantity {
         self.nanos == 0
     }
 
-    /// How many times `each` is in it; none if there is nothing, or less.
+    /// Divides by `each` and rounds down. Returns 0 unless both are positive.
     #[must_use]
     pub fn times(&self, each: &Self) -> usize {
         if self.nanos <= 0 || each.nanos <= 0 {
@@ -142,13 +140,13 @@ impl Quantity {
         usize::try_from(self.nanos / each.nanos).unwrap_or(usize::MAX)
     }
 
-    /// Whether it is more than `times` as much as `other`.
+    /// Whether `self > other × times`.
     #[must_use]
     pub fn exceeds_times(&self, other: &Self, times: &Self) -> bool {
         self.nanos.saturating_mul(NANOS) > times.nanos.saturating_mul(other.nanos)
     }
 
-    /// How many times `other` it is, with six digits after the point; `other` is not nothing.
+    /// Formats `self / other` with six decimals. `other` must be positive.
     #[must_use]
     pub fn ratio(&self, other: &Self) -> String {
         const DIGITS: i128 = 1_000_000;
@@ -190,13 +188,13 @@ impl Quantity {
     }
 }
 
-/// `text` in its canonical form, or nothing if it is no quantity.
+/// Returns the canonical form of `text`, or `None` if it is not a quantity.
 #[must_use]
 pub fn canonical(text: &str) -> Option<String> {
     Quantity::parse(text).ok().map(|quantity| quantity.canonical())
 }
 
-/// Thousandths of `text`; 0 if it is no quantity.
+/// Returns the thousandths of `text`, or 0 if it is not a quantity.
 #[must_use]
 pub fn thousandths(text: &str) -> i64 {
     Quantity::parse(text).map_or(0, |quantity| quantity.thousandths())
@@ -207,35 +205,35 @@ fn largest(nanos: i128) -> (&'static str, u32) {
 }
 
 /// Style, power of ten and power of two of a unit.
-fn unit(suffix: &str) -> Result<(Style, i32, u32), QuantityError> {
+fn unit(suffix: &str) -> Result<(Notation, i32, u32), QuantityError> {
     if let Some((_, bits)) = BINARY.iter().find(|(known, _)| *known == suffix) {
-        return Ok((Style::Binary, 0, *bits));
+        return Ok((Notation::Binary, 0, *bits));
     }
     if let Some((_, tens)) = DECIMAL.iter().find(|(known, _)| *known == suffix) {
-        return Ok((Style::Decimal, i32::try_from(*tens).unwrap_or(0) - 9, 0));
+        return Ok((Notation::Decimal, i32::try_from(*tens).unwrap_or(0) - 9, 0));
     }
     let power = suffix.strip_prefix(['e', 'E']).ok_or(QuantityError::Suffix)?;
     let power: i32 = power.parse().map_err(|_| QuantityError::Suffix)?;
-    Ok((Style::Exponent, power.clamp(-64, 64), 0))
+    Ok((Notation::Exponent, power.clamp(-64, 64), 0))
 }
 
 /// Billionths of `whole.fraction × 10^tens × 2^twos`, rounded up, capped.
 fn scaled(whole: &str, fraction: &str, tens: i32, twos: u32) -> i128 {
-    // All digits as one number, then the point moved: `places` of them stand behind it.
+    // Read all digits as one integer, of which `places` digits are after the decimal point.
     let mut places = i32::try_from(fraction.len()).unwrap_or(i32::MAX) - tens - 9;
     let mut value: i128 = 0;
     let mut lost = false;
     let mut digits = whole.bytes().chain(fraction.bytes()).map(|digit| i128::from(digit - b'0'));
     for digit in &mut digits {
         if value > MAX {
-            // Too large for any unit to bring back, or more digits than billionths: only the scale goes on.
+            // Further digits are beyond the cap or finer than billionths, so they affect only scale and rounding.
             places -= 1;
             lost |= digit != 0;
             continue;
         }
         value = value * 10 + digit;
     }
-    // Binary first, for it may fill what the fraction leaves; 2^60 × 2^93 does not fit, so it is checked.
+    // Multiply by the power of two before dividing, to keep the fraction. 2^60 × 2^93 would overflow.
     let Some(grown) = value.checked_mul(1 << twos) else { return MAX };
     value = grown;
     for _ in 0..places.max(0) {

@@ -1,6 +1,7 @@
-//! ResourceQuota: what it counts, what is taken of it, and the write that charges it. Whoever writes an object that is counted puts the
-//! charge into the same command, under the condition that the quota is as it was read: so it cannot be overrun, however writers race.
-//! It asks no view: what there is, is given to it.
+//! ResourceQuota accounting: computes usage and the writes that charge it.
+//!
+//! The charge is part of the command that writes the object, and is conditional on the quota's revision. Concurrent
+//! writers therefore cannot exceed a quota.
 mod scope;
 #[cfg(test)]
 mod tests;
@@ -18,27 +19,27 @@ use std::sync::Arc;
 
 pub const RESOURCE: &str = "resourcequotas";
 
-/// An object that comes, or changes, in the command that is to be charged.
+/// An object that the command creates or updates.
 #[derive(Clone, Copy, Debug)]
 pub struct ChargedObject<'a> {
     /// The storage resource: `pods`, `deployments.apps`.
     pub resource: &'a str,
-    /// As it was; `None` for a new one.
+    /// The stored object; `None` on create.
     pub old: Option<&'a Value>,
     pub new: &'a Value,
 }
 
-/// A quota as it is read.
+/// A parsed ResourceQuota.
 #[derive(Clone, Debug)]
 pub struct Quota {
     pub name: String,
     pub hard: Amounts,
-    /// What its status says is used; it may not say it of all that is counted.
+    /// `status.used`, which may lack some names of `hard`.
     said: Amounts,
     scopes: Vec<Scope>,
 }
 
-/// The objects of a resource that are in the quota's namespace.
+/// Lists the objects of a resource in the quota's namespace.
 pub type List<'a> = &'a dyn Fn(&str) -> Vec<Arc<Object>>;
 
 impl Quota {
@@ -52,14 +53,14 @@ impl Quota {
         }
     }
 
-    /// Whether it counts anything of objects of this resource.
+    /// Whether the quota limits any usage of this resource.
     #[must_use]
     pub fn counts(&self, resource: &str) -> bool {
         (self.scopes.is_empty() || resource == "pods")
             && self.hard.keys().any(|name| usage::resource(name) == Some(resource))
     }
 
-    /// What it counts of an object.
+    /// Returns the usage of one object that this quota counts.
     #[must_use]
     pub fn takes(&self, resource: &str, value: &Value) -> Amounts {
         if !self.counts(resource) || !self.scopes.iter().all(|scope| scope.holds(value)) {
@@ -70,7 +71,7 @@ impl Quota {
         taken
     }
 
-    /// What is used, counted anew.
+    /// Recomputes the usage from all objects.
     #[must_use]
     pub fn counted(&self, list: List<'_>) -> Amounts {
         let mut used: Amounts = self.hard.keys().map(|name| (name.clone(), Quantity::ZERO)).collect();
@@ -83,7 +84,7 @@ impl Quota {
         used
     }
 
-    /// As much of an object as is needed to count it. Where only the number counts, nothing is decoded.
+    /// Decodes as much of an object as counting needs. An object count needs no decoding.
     fn seen(&self, object: &Object) -> Value {
         let number =
             |name: &String| matches!(name.as_str(), "pods" | "count/pods") || usage::resource(name) != Some("pods");
@@ -96,7 +97,7 @@ impl Quota {
         }
     }
 
-    /// What is used, as the status says, or counted where that does not say it all.
+    /// Returns `status.used`, or recomputes the usage if the status is incomplete.
     fn used(&self, list: List<'_>) -> Amounts {
         if self.hard.keys().any(|name| !self.said.contains_key(name)) {
             return self.counted(list);
@@ -104,7 +105,7 @@ impl Quota {
         self.hard.keys().filter_map(|name| Some((name.clone(), *self.said.get(name)?))).collect()
     }
 
-    /// What the changes take in addition.
+    /// Returns the increase in usage that the changes cause.
     fn more(&self, taken: &[ChargedObject<'_>]) -> Amounts {
         let mut more = Amounts::new();
         for change in taken.iter().filter(|change| self.counts(change.resource)) {
@@ -137,10 +138,10 @@ impl Quota {
     }
 }
 
-/// The writes that charge `taken` to the quotas of a namespace, one for each quota that counts any of it.
+/// Returns one status write for each quota whose usage the objects increase.
 ///
 /// # Errors
-/// Which quota has no room, in Kubernetes' words.
+/// Kubernetes' message for the first quota that rejects them.
 pub fn charge(quotas: &[Arc<Object>], taken: &[ChargedObject<'_>], list: List<'_>) -> Result<Vec<Write>, String> {
     let mut writes = Vec::new();
     for object in quotas {
@@ -153,8 +154,8 @@ pub fn charge(quotas: &[Arc<Object>], taken: &[ChargedObject<'_>], list: List<'_
         if more.is_empty() {
             continue;
         }
-        // Counted from what was said before, so that every charge changes the quota: a put that changes nothing takes no revision, and
-        // another's count under that revision would take the charge back.
+        // Add to the recorded usage, so that every charge changes the quota. An unchanged quota would keep its
+        // revision, and a concurrent recount at that revision could undo the charge.
         let used = quota.exceeded(&quota.used(list), &more)?;
         put(&mut value, &used);
         if let Ok(body) = crate::kinds::body(RESOURCE, &value) {
@@ -165,7 +166,8 @@ pub fn charge(quotas: &[Arc<Object>], taken: &[ChargedObject<'_>], list: List<'_
     Ok(writes)
 }
 
-/// The writes that count anew what the quotas' statuses do not say as it is: what has gone since is given back.
+/// Recomputes usage and returns a write for each quota whose status is wrong. This releases the usage of deleted
+/// objects.
 #[must_use]
 pub fn recount(quotas: &[Arc<Object>], list: List<'_>) -> Vec<Write> {
     let one = |object: &Arc<Object>| {
@@ -180,7 +182,7 @@ pub fn recount(quotas: &[Arc<Object>], list: List<'_>) -> Vec<Write> {
     quotas.iter().filter_map(one).collect()
 }
 
-/// How many objects like `new` there is room for, up to `wanted`, and why not for more.
+/// Returns how many objects like `new` the quotas allow, up to `wanted`, and the reason if they allow fewer.
 #[must_use]
 pub fn room(quotas: &[Arc<Object>], new: ChargedObject<'_>, wanted: usize, list: List<'_>) -> (usize, Option<String>) {
     let (mut room, mut why) = (wanted, None);
@@ -213,7 +215,7 @@ fn many(each: &Amounts, count: usize) -> Amounts {
     each.iter().map(|(name, amount)| (name.clone(), amount.by(count))).collect()
 }
 
-/// Whether a pod says what the quota counts of it.
+/// Checks that a pod specifies the requests and limits that the quota counts.
 fn complete(quota: &Quota, pod: &Value) -> Result<(), String> {
     if !quota.counts("pods") || !quota.scopes.iter().all(|scope| scope.holds(pod)) {
         return Ok(());
@@ -222,7 +224,7 @@ fn complete(quota: &Quota, pod: &Value) -> Result<(), String> {
     if missing.is_empty() { Ok(()) } else { Err(format!("failed quota: {}: must specify {missing}", quota.name)) }
 }
 
-/// Writes into the quota's status what is used, and the limits which that was held against.
+/// Sets `status.used`, and copies `spec.hard` to `status.hard`.
 pub fn put(quota: &mut Value, used: &Amounts) {
     let shown: Map<String, Value> =
         used.iter().map(|(name, amount)| (name.clone(), amount.canonical().into())).collect();

@@ -1,16 +1,16 @@
-//! Roles and bindings (rbac.authorization.k8s.io/v1): what a rule allows, what of one rule another covers, what is aggregated, and what every
-//! cluster begins with. It looks at no view and knows no user: who may do what is for who holds the objects.
+//! RBAC (rbac.authorization.k8s.io/v1): policy rules, ClusterRole aggregation and the bootstrap policy. The authorizer
+//! that applies them to a user is in the API server.
 pub mod aggregation;
 pub mod bootstrap_policy;
 pub mod rule;
 
-/// Where ClusterRoles are stored.
+/// The storage resource of ClusterRoles.
 pub const CLUSTER_ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
-/// Where ClusterRoleBindings are stored.
+/// The storage resource of ClusterRoleBindings.
 pub const CLUSTER_ROLE_BINDINGS: &str = "clusterrolebindings.rbac.authorization.k8s.io";
-/// Where Roles are stored.
+/// The storage resource of Roles.
 pub const ROLES: &str = "roles.rbac.authorization.k8s.io";
-/// Where RoleBindings are stored.
+/// The storage resource of RoleBindings.
 pub const ROLE_BINDINGS: &str = "rolebindings.rbac.authorization.k8s.io";
-/// The group of all four.
+/// The API group of roles and bindings.
 pub const GROUP: &str = "rbac.authorization.k8s.io";

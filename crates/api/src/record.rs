@@ -1,6 +1,8 @@
-//! The bytes of a log entry. The only file whose change is a change of format: a recorded log must replay for ever.
+//! The binary format of a log entry. Changing this file changes the format, and every existing log must remain
+//! readable.
 //!
-//! One version byte, then an rkyv archive (0.8, little endian, unaligned) of `EntryV1`. Reading checks every byte before use.
+//! A record is one version byte and an rkyv archive (0.8, little endian, unaligned) of `EntryV1`. Decoding validates
+//! the archive before use.
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
 use crate::object::Body;
 use crate::object::facet::{Facet, Owner};
@@ -53,7 +55,7 @@ enum ChangeV1 {
     Delete,
 }
 
-/// As `Facet` was when version 1 was made: what it gains later is no part of this version.
+/// The fields of `Facet` in version 1. Later fields need a new version.
 #[derive(Archive, Serialize, Deserialize)]
 struct FacetV1 {
     labels: Vec<(Box<str>, Box<str>)>,
@@ -74,7 +76,7 @@ struct OwnerV1 {
     name: Box<str>,
 }
 
-/// Why bytes are no record.
+/// Why a record cannot be encoded or decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordError {
     Empty,
@@ -95,10 +97,10 @@ impl std::fmt::Display for RecordError {
 
 impl std::error::Error for RecordError {}
 
-/// The entry as bytes.
+/// Encodes an entry.
 ///
 /// # Errors
-/// Only if it is larger than rkyv's offsets allow (2 GiB); submit bounds entries far below.
+/// If it exceeds rkyv's offset range (2 GiB). Submitted entries are limited to a much smaller size.
 pub fn encode(entry: &Entry) -> Result<Bytes, RecordError> {
     let v1 =
         EntryV1 { time: entry.time.0, epoch: entry.epoch, commands: entry.commands.iter().map(command_v1).collect() };
@@ -108,10 +110,10 @@ pub fn encode(entry: &Entry) -> Result<Bytes, RecordError> {
     bytes.map(Bytes::from).map_err(|why| RecordError::Damaged(why.to_string()))
 }
 
-/// The entry that `bytes` hold.
+/// Decodes an entry.
 ///
 /// # Errors
-/// If they are of a later version or fail rkyv's check.
+/// If the version is unknown or the archive fails rkyv's validation.
 pub fn decode(bytes: &[u8]) -> Result<Entry, RecordError> {
     let (version, archive) = bytes.split_first().ok_or(RecordError::Empty)?;
     if *version != VERSION {
@@ -123,7 +125,7 @@ pub fn decode(bytes: &[u8]) -> Result<Entry, RecordError> {
     Ok(Entry { time: Millis(v1.time), epoch: v1.epoch, commands })
 }
 
-/// About how many bytes a command takes in a record.
+/// Estimates the encoded size of a command in bytes.
 fn size(command: &Command) -> usize {
     const COMMAND: usize = 256;
     const WRITE: usize = 512;
@@ -134,10 +136,10 @@ fn size(command: &Command) -> usize {
     COMMAND + texts.sum::<usize>()
 }
 
-/// A facet alone, as snapshots and checkpoints keep it.
+/// Encodes a facet for snapshots and checkpoints.
 ///
 /// # Errors
-/// Only if it is larger than rkyv's offsets allow.
+/// If it exceeds rkyv's offset range.
 pub fn encode_facet(facet: &Facet) -> Result<Vec<u8>, RecordError> {
     let archive = rkyv::to_bytes::<rancor::Error>(&facet_v1(facet));
     archive.map(|bytes| bytes.to_vec()).map_err(|why| RecordError::Damaged(why.to_string()))
@@ -229,7 +231,10 @@ fn command(v1: CommandV1) -> Result<Command, RecordError> {
 fn write(v1: WriteV1) -> Result<Write, RecordError> {
     let change = match v1.change {
         ChangeV1::Put { text, hole, .. } if hole as usize > text.len() => {
-            return Err(RecordError::Damaged(format!("a hole at {hole} in {} bytes", text.len())));
+            return Err(RecordError::Damaged(format!(
+                "metadata offset {hole} is outside the object's {} bytes",
+                text.len()
+            )));
         }
         ChangeV1::Put { text, hole, facet: facet_of } => {
             Change::Put(Body { text: text.into(), hole, facet: facet(facet_of) })

@@ -1,28 +1,29 @@
-//! Names that only Rutter itself gives. A certificate with such a name, got through a CertificateSigningRequest, could be taken for one of a
-//! member of the quorum; a Secret with such a key would be a join token.
+//! Names reserved for Rutter. A CertificateSigningRequest with such a name could impersonate a member, and a Secret
+//! with such a key would look like a join token.
 
-/// Begins the user name of every member's certificate.
+/// The prefix of the user name in a member's certificate.
 pub const MEMBER_PREFIX: &str = "system:rutter:member:";
-/// The server name that every member proves over link.
+/// The TLS server name of every member on link sessions.
 pub const MEMBER_SERVER_NAME: &str = "member.rutter";
-/// The name of a join token's Secret in kube-system is this and the token's id; `JOIN_TOKEN_HASH` is the key of its hash there.
+/// A join token's Secret in kube-system is named with this prefix and the token's id. Its hash is under the key
+/// `JOIN_TOKEN_HASH`.
 pub const JOIN_TOKEN_PREFIX: &str = "bootstrap-token-";
 pub const JOIN_TOKEN_HASH: &str = "secret-hash";
-/// The extended key usage of the certificates that node agents get over link, which no CertificateSigningRequest can ask for. Over HTTPS they
-/// make no Node: a machine whose Node was deleted would come back without a new token.
+/// The extended key usage of certificates that node agents get over link. A CertificateSigningRequest cannot request
+/// it. Such a certificate cannot create a Node over HTTPS; otherwise a deleted node could return without a new token.
 pub const AGENT_PURPOSE: [u64; 3] = [2, 25, 6_039_418_275_530_921_767];
-/// User and group names of Rutter's own components begin so.
+/// The prefix of the user and group names of Rutter's components.
 const PREFIX: &[u8] = b"system:rutter:";
 
-/// Whether an X.509 name (DER) holds a reserved user or group name, in any of its attributes and in any of ASN.1's string types: those with
-/// two or four bytes a character have zeros in between.
+/// Whether any attribute of an X.509 name (DER) contains a reserved name. Zero bytes are ignored, to cover ASN.1 string
+/// types with two or four bytes per character.
 #[must_use]
 pub fn in_subject(der: &[u8]) -> bool {
     let text: Vec<u8> = der.iter().filter(|byte| **byte != 0).map(u8::to_ascii_lowercase).collect();
     text.windows(PREFIX.len()).any(|part| part == PREFIX)
 }
 
-/// Whether a certificate for this DNS name would be good for a member's server name.
+/// Whether a certificate for this DNS name would be valid for a member's server name.
 #[must_use]
 pub fn is_member_host(name: &str) -> bool {
     let name = name.trim_end_matches('.').to_ascii_lowercase();

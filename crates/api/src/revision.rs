@@ -1,4 +1,4 @@
-//! The numbers that have a meaning: revision, log index, time. Nothing here counts or reads a clock.
+//! The types for revisions and timestamps, and timestamp formatting.
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -17,11 +17,11 @@ macro_rules! number {
 }
 
 number! {
-    /// One step per changed object, dense, assigned by the fold. It is Kubernetes' `resourceVersion`. 0 is the empty state.
+    /// Kubernetes' `resourceVersion`. The fold increases it by one for each changed object. 0 is the empty state.
     Revision
 }
 number! {
-    /// Milliseconds since the Unix epoch, as stamped by the leader: never before the entry before it.
+    /// Milliseconds since the Unix epoch. In the log, the leader sets them and they never decrease.
     Millis
 }
 
@@ -42,7 +42,7 @@ impl Millis {
         format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", second / 3600, second / 60 % 60, second % 60)
     }
 
-    /// As HTTP's headers have it (RFC 9110): `Sun, 22 Nov 2026 09:00:39 GMT`.
+    /// Formats an HTTP date (RFC 9110): `Sun, 22 Nov 2026 09:00:39 GMT`.
     #[must_use]
     pub fn http_date(self) -> String {
         const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
@@ -61,7 +61,7 @@ impl Millis {
         format!("{}.{:06}Z", &seconds[..19], self.0 % 1_000 * 1_000)
     }
 
-    /// Reads RFC 3339; `None` if it is not that or lies before 1970.
+    /// Parses RFC 3339. Returns `None` for invalid text or a time before 1970.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let stamp: jiff::Timestamp = text.parse().ok()?;

@@ -1,6 +1,5 @@
-//! Which nodes may have a pod, by what stands in its spec: `nodeSelector`, required node affinity, the taints that it tolerates, and its
-//! host ports.
-//! What a node has room for, and which one is best, is the scheduler's.
+//! Scheduling constraints that several crates check: `nodeSelector`, required node affinity, taints and host ports.
+//! Resource fit and scoring are in the scheduler.
 use serde_json::Value;
 
 /// The labels of a facet.
@@ -32,7 +31,7 @@ pub fn label<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
     labels.iter().find(|(name, _)| &**name == key).map(|(_, value)| &**value)
 }
 
-/// One requirement `{key, operator, values}` of a label selector or a node selector. A malformed one matches nothing.
+/// Evaluates one `{key, operator, values}` requirement of a label or node selector. A malformed one matches nothing.
 #[must_use]
 pub fn holds(requirement: &Value, labels: &Labels) -> bool {
     let label = label(labels, text(requirement, "key"));
@@ -67,7 +66,7 @@ pub fn term_matches(term: &Value, name: &str, labels: &Labels) -> bool {
 /// The one field that a node selector term may name.
 pub const NAME: &str = "metadata.name";
 
-/// Whether `nodeSelector` and the required node affinity of a pod's `spec` let it be on the node `name`.
+/// Whether the node `name` matches the `nodeSelector` and required node affinity of a pod's `spec`.
 #[must_use]
 pub fn matches_node_selector(spec: &Value, name: &str, labels: &Labels) -> bool {
     let selector = spec["nodeSelector"].as_object().into_iter().flatten();
@@ -88,7 +87,7 @@ pub fn taints(node: &Value) -> Vec<Taint> {
     list(&node["spec"], "taints").iter().map(taint).collect()
 }
 
-/// Whether one of the tolerations bears the taint.
+/// Whether any toleration matches the taint.
 #[must_use]
 pub fn tolerated(tolerations: &[Value], taint: &Taint) -> bool {
     tolerations.iter().any(|toleration| {
@@ -110,7 +109,7 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// Two pods cannot both have it: the same port and protocol, on the same address or on all.
+    /// Whether both have the same port and protocol, and overlapping addresses.
     #[must_use]
     pub fn clashes(&self, other: &Self) -> bool {
         let all = |port: &Self| port.address.is_empty() || port.address == "0.0.0.0";
@@ -120,7 +119,7 @@ impl HostPort {
     }
 }
 
-/// The ports of a pod's containers (and restartable init containers) that the node itself must give.
+/// Returns the host ports of a pod's containers and restartable init containers.
 #[must_use]
 pub fn host_ports(pod: &Value) -> Vec<HostPort> {
     let sidecar = |container: &&Value| text(container, "restartPolicy") == "Always";

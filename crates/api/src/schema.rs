@@ -7,8 +7,8 @@ use crate::kind::{Kind, Schema};
 use crate::status::Status;
 use serde_json::Value;
 
-/// Takes unknown members out and complains of them (`unknown field "spec.foo"`); brings what is left into the form in which
-/// equal objects are equal: canonical quantities and times, no nulls, no zeros that mean absence.
+/// Removes unknown fields and returns a message for each (`unknown field "spec.foo"`). Normalizes the rest, so that
+/// equal objects have equal bytes: canonical quantities and times, no nulls, no zeros that mean unset.
 ///
 /// # Errors
 /// 400 for a value of the wrong type.
@@ -17,7 +17,7 @@ pub fn check_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, Statu
     Ok(unknown.into_iter().map(|path| format!("unknown field \"{path}\"")).collect())
 }
 
-/// As `check_fields`, the paths alone.
+/// Like [`check_fields`], but returns only the paths.
 ///
 /// # Errors
 /// 400 for a value of the wrong type.
@@ -29,10 +29,10 @@ pub fn unknown_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, Sta
     })
 }
 
-/// As `unknown_fields`.
+/// Like [`unknown_fields`], but returns a plain error message.
 ///
 /// # Errors
-/// What Go's decoder says of a value of the wrong type.
+/// The message of Go's decoder for a value of the wrong type.
 pub fn read_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, String> {
     Ok(match &kind.schema {
         Schema::Message(name) => match structure::message(name) {

@@ -1,14 +1,12 @@
-//! Label and field selectors: the grammar of query strings, and LabelSelector objects. It reads facets, never an object's JSON.
-//!
-//! `Labels::parse(&str)`, `Labels::of(&Value)` (a LabelSelector), `Labels::matches(&Facet)`, `Labels::matches_map(&Value)`;
-//! `Fields::parse(&str, &[&str])`, `Fields::matches(&Key, &Facet)`, `Fields::exact(path)`.
+//! Parses label and field selectors, from query strings and LabelSelector objects. Matching reads an object's facet and
+//! does not decode its JSON.
 use crate::object::facet::Facet;
 use crate::object::key::Key;
 use crate::status::Status;
 use crate::validation::names;
 use serde_json::Value;
 
-/// Requirements that must all hold. None of them: everything is selected.
+/// Requirements that must all match. An empty list selects everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelector {
     pub requirements: Vec<Requirement>,
@@ -46,20 +44,28 @@ impl LabelSelector {
             match parser.peek() {
                 Token::End if requirements.is_empty() => break,
                 Token::Bang | Token::Word(_) => {
-                    let wrong = |why: Status| bad(format!("unable to parse requirement: {}", why.message));
+                    let wrong = |why: Status| bad_request(format!("unable to parse requirement: {}", why.message));
                     requirements.push(parser.requirement().map_err(wrong)?);
                 }
                 found => {
-                    return Err(bad(format!("found '{}', expected: !, identifier, or 'end of string'", found.text())));
+                    return Err(bad_request(format!(
+                        "found '{}', expected: !, identifier, or 'end of string'",
+                        found.text()
+                    )));
                 }
             }
             match parser.next() {
                 Token::End => break,
                 Token::Comma if !matches!(parser.peek(), Token::Bang | Token::Word(_)) => {
-                    return Err(bad(format!("found '{}', expected: identifier after ','", parser.peek().text())));
+                    return Err(bad_request(format!(
+                        "found '{}', expected: identifier after ','",
+                        parser.peek().text()
+                    )));
                 }
                 Token::Comma => {}
-                found => return Err(bad(format!("found '{}', expected: ',' or 'end of string'", found.text()))),
+                found => {
+                    return Err(bad_request(format!("found '{}', expected: ',' or 'end of string'", found.text())));
+                }
             }
         }
         Ok(Self { requirements, nothing: false })
@@ -81,7 +87,7 @@ impl LabelSelector {
                 "NotIn" => Operator::NotIn,
                 "Exists" => Operator::Exists,
                 "DoesNotExist" => Operator::DoesNotExist,
-                other => return Err(bad(format!("\"{other}\" is not a valid label selector operator"))),
+                other => return Err(bad_request(format!("\"{other}\" is not a valid label selector operator"))),
             };
             let values = expression["values"].as_array().into_iter().flatten();
             let values = values.filter_map(Value::as_str).map(Into::into).collect();
@@ -90,7 +96,7 @@ impl LabelSelector {
         Ok(Self { requirements, nothing: false })
     }
 
-    /// Equality with every member of a plain map, as Services and ReplicationControllers select.
+    /// Builds a selector from a plain label map, as in Services and ReplicationControllers.
     #[must_use]
     pub fn of_map(map: &Value) -> Self {
         let members = map.as_object().into_iter().flatten();
@@ -112,7 +118,7 @@ impl LabelSelector {
         !self.nothing && self.requirements.iter().all(|requirement| requirement.holds(facet.label(&requirement.key)))
     }
 
-    /// As `matches`, of a JSON map of labels (a pod template's).
+    /// Like `matches`, for a JSON map of labels, such as a pod template's.
     #[must_use]
     pub fn matches_map(&self, labels: &Value) -> bool {
         let label = |key: &str| labels.get(key).and_then(Value::as_str);
@@ -123,19 +129,23 @@ impl LabelSelector {
 impl Requirement {
     fn new(key: &str, operator: Operator, mut values: Vec<Box<str>>) -> Result<Self, Status> {
         if let Some(problem) = names::qualified(key).first() {
-            return Err(bad(format!("key: Invalid value: \"{key}\": {problem}")));
+            return Err(bad_request(format!("key: Invalid value: \"{key}\": {problem}")));
         }
         let count = values.len();
         match operator {
             Operator::In | Operator::NotIn if count == 0 => {
-                return Err(bad("values: Invalid value: []: for 'in', 'notin' operators, values set can't be empty"));
+                return Err(bad_request(
+                    "values: Invalid value: []: for 'in', 'notin' operators, values set can't be empty",
+                ));
             }
             Operator::Exists | Operator::DoesNotExist if count > 0 => {
-                return Err(bad("values: Invalid value: values set must be empty for exists and does not exist"));
+                return Err(bad_request(
+                    "values: Invalid value: values set must be empty for exists and does not exist",
+                ));
             }
             Operator::GreaterThan | Operator::LessThan => {
                 if values.first().is_none_or(|value| value.parse::<i64>().is_err()) {
-                    return Err(bad(
+                    return Err(bad_request(
                         "values[0]: Invalid value: for 'Gt', 'Lt' operators, the value must be an integer",
                     ));
                 }
@@ -144,14 +154,14 @@ impl Requirement {
         }
         for (at, value) in values.iter().enumerate() {
             if let Some(problem) = names::label_value(value).first() {
-                return Err(bad(format!("values[{at}][{key}]: Invalid value: \"{value}\": {problem}")));
+                return Err(bad_request(format!("values[{at}][{key}]: Invalid value: \"{value}\": {problem}")));
             }
         }
         values.sort();
         Ok(Self { key: key.into(), operator, values })
     }
 
-    /// Whether it holds of a label with this value, or of its absence.
+    /// Whether the requirement matches this label value. `None` means that the label is absent.
     #[must_use]
     pub fn holds(&self, label: Option<&str>) -> bool {
         let listed = |value: &str| self.values.binary_search_by(|known| (**known).cmp(value)).is_ok();
@@ -184,16 +194,17 @@ pub struct Term {
 }
 
 impl FieldSelector {
-    /// `known`: the paths this kind offers beside `metadata.name` and `metadata.namespace` (`facet::fields::paths`, `Kind::selectable`).
+    /// Parses a field selector. `known` lists the kind's selectable fields other than `metadata.name` and
+    /// `metadata.namespace`.
     ///
     /// # Errors
-    /// 400 if a term is malformed or names an unknown path.
+    /// 400 if a term is malformed or names an unknown field.
     pub fn parse(text: &str, known: &[&str]) -> Result<Self, Status> {
         let mut terms = Vec::new();
         for part in split_terms(text) {
             let term = term(part)?;
             if !matches!(&*term.path, "metadata.name" | "metadata.namespace") && !known.contains(&&*term.path) {
-                return Err(bad(if known.is_empty() {
+                return Err(bad_request(if known.is_empty() {
                     format!(
                         "\"{}\" is not a known field selector: only \"metadata.name\", \"metadata.namespace\"",
                         term.path
@@ -220,7 +231,7 @@ impl FieldSelector {
         })
     }
 
-    /// The value `path` must have, if a term demands one: what an index can be asked for.
+    /// Returns the exact value that the selector requires for `path`, for index lookups.
     #[must_use]
     pub fn exact(&self, path: &str) -> Option<&str> {
         self.terms.iter().find(|term| term.equal && &*term.path == path).map(|term| &*term.value)
@@ -251,26 +262,27 @@ fn split_terms(text: &str) -> Vec<&str> {
 }
 
 fn term(part: &str) -> Result<Term, Status> {
-    let at =
-        part.find(['=', '!']).ok_or_else(|| bad(format!("invalid selector: '{part}'; can't understand '{part}'")))?;
+    let at = part
+        .find(['=', '!'])
+        .ok_or_else(|| bad_request(format!("invalid selector: '{part}'; can't understand '{part}'")))?;
     let (path, rest) = part.split_at(at);
     let (equal, value) = if let Some(value) = rest.strip_prefix("!=") {
         (false, value)
     } else if let Some(value) = rest.strip_prefix("==").or_else(|| rest.strip_prefix('=')) {
         (true, value)
     } else {
-        return Err(bad(format!("invalid selector: '{part}'; can't understand '{part}'")));
+        return Err(bad_request(format!("invalid selector: '{part}'; can't understand '{part}'")));
     };
     let (mut plain, mut escaped) = (String::with_capacity(value.len()), false);
     for c in value.chars() {
         match c {
             ',' | '=' | '\\' if escaped => plain.push(c),
-            _ if escaped => return Err(bad(format!("invalid field selector: invalid escape sequence: \\{c}"))),
+            _ if escaped => return Err(bad_request(format!("invalid field selector: invalid escape sequence: \\{c}"))),
             '\\' => {
                 escaped = true;
                 continue;
             }
-            '=' => return Err(bad(format!("invalid field selector: unescaped = in {value}"))),
+            '=' => return Err(bad_request(format!("invalid field selector: unescaped = in {value}"))),
             _ => plain.push(c),
         }
         escaped = false;
@@ -278,7 +290,7 @@ fn term(part: &str) -> Result<Term, Status> {
     Ok(Term { path: path.into(), value: plain.into(), equal })
 }
 
-fn bad(message: impl Into<String>) -> Status {
+fn bad_request(message: impl Into<String>) -> Status {
     Status::bad_request(message)
 }
 
@@ -366,7 +378,7 @@ impl Parser {
         }
         let key = match self.next() {
             Token::Word(key) => key,
-            found => return Err(bad(format!("found '{}', expected: identifier", found.text()))),
+            found => return Err(bad_request(format!("found '{}', expected: identifier", found.text()))),
         };
         if absent {
             return Requirement::new(&key, Operator::DoesNotExist, Vec::new());
@@ -381,7 +393,7 @@ impl Parser {
             Token::Word(word) if &*word == "notin" => self.many(&key, Operator::NotIn),
             found => {
                 let text = found.text();
-                Err(bad(format!("found '{text}', expected: in, notin, =, ==, !=, gt, lt")))
+                Err(bad_request(format!("found '{text}', expected: in, notin, =, ==, !=, gt, lt")))
             }
         }
     }
@@ -395,7 +407,7 @@ impl Parser {
             }
             // `a=` asks for an empty value.
             Token::End | Token::Comma => "".into(),
-            found => return Err(bad(format!("found '{}', expected: identifier", found.text()))),
+            found => return Err(bad_request(format!("found '{}', expected: identifier", found.text()))),
         };
         Requirement::new(key, operator, vec![value])
     }
@@ -404,7 +416,7 @@ impl Parser {
         self.next();
         if self.next() != Token::Open {
             self.at -= 1;
-            return Err(bad(format!("found '{}', expected: '('", self.peek().text())));
+            return Err(bad_request(format!("found '{}', expected: '('", self.peek().text())));
         }
         let mut values = Vec::new();
         loop {
@@ -415,12 +427,14 @@ impl Parser {
                         Token::Comma if self.peek() == Token::Close => values.push("".into()),
                         Token::Comma => {}
                         Token::Close => break,
-                        found => return Err(bad(format!("found '{}', expected: ',' or ')'", found.text()))),
+                        found => return Err(bad_request(format!("found '{}', expected: ',' or ')'", found.text()))),
                     }
                 }
                 Token::Comma => values.push("".into()),
                 Token::Close => break,
-                found => return Err(bad(format!("found '{}', expected: ',', ')' or identifier", found.text()))),
+                found => {
+                    return Err(bad_request(format!("found '{}', expected: ',', ')' or identifier", found.text())));
+                }
             }
         }
         if values.is_empty() {

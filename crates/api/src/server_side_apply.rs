@@ -1,8 +1,7 @@
-//! Server-side apply (KEP-555): who owns which member of an object. Pure: objects, owners and a time in, the object out. It knows
-//! neither requests nor the store.
+//! Server-side apply (KEP-555): merges an applied configuration and tracks which manager owns each field.
 //!
-//! An applier says all that it wants; what it no longer says goes, unless somebody else owns it; what another owns it may take only
-//! by force. The rules are those of `structured-merge-diff` v6, in whose words the members of this module are named.
+//! An applier sends all fields that it wants. A field that it stops sending is removed, unless another manager owns it.
+//! Changing another manager's field needs `force`. The rules are those of `structured-merge-diff` v6.
 pub mod field_set;
 mod last_applied;
 mod list_order;
@@ -14,78 +13,77 @@ mod unowned;
 use crate::status::Status;
 use field_set::{Difference, FieldSet, PathElement};
 pub use managed_fields::FieldManager;
-use managed_fields::{Manager, Managers};
+use managed_fields::{ManagedFields, Manager};
 use schema_path::SchemaPath;
 use serde_json::{Value, json};
 use unowned::{UNOWNED, strip};
 
-/// The object after `writer` applied `config` to `live`, its managers included. Without defaults: they are the caller's.
+/// Applies `config` to `live` and returns the result with updated managed fields. The caller sets defaults.
 ///
 /// # Errors
-/// 409 that names every member which another owns, unless by force.
+/// 409 listing each changed field that another manager owns, unless the apply is forced.
 pub fn apply(
-    place: SchemaPath<'_>,
+    schema: SchemaPath<'_>,
     live: Option<&Value>,
     config: &Value,
     writer: FieldManager<'_>,
 ) -> Result<Value, Status> {
     let unset = json!({});
     let live = live.unwrap_or(&unset);
-    let mut managers = Managers::of(live);
+    let mut managers = ManagedFields::of(live);
     if managers.is_empty() && live.get("metadata").is_some() {
-        // What was there before anybody was noted belongs to nobody who applies.
+        // Fields that predate tracking belong to the manager `before-first-apply`.
         let mut all = FieldSet::default();
-        merge::fields(place, live, &mut all);
+        merge::collect_fields(schema, live, &mut all);
         strip(&mut all);
         managers.put(&Manager::before_first_apply(writer.api_version, writer.time), all);
     }
     let mut wanted = FieldSet::default();
-    merge::fields(place, config, &mut wanted);
+    merge::collect_fields(schema, config, &mut wanted);
     strip(&mut wanted);
     let own = Manager::applier(writer);
-    // Who says all that they said last time takes nothing away.
-    let last = managers.get(&own).filter(|last| !wanted.covers(last)).cloned();
+    // There is nothing to prune if the configuration still has all fields of the previous one.
+    let last = managers.get(&own).filter(|last| !wanted.is_superset(last)).cloned();
     managers.put(&own, wanted);
-    let mut new = merge::merge(place, live, config);
+    let mut new = merge::merge(schema, live, config);
     if let Some(last) = last {
-        new = prune(place, new, &last, &managers);
+        new = prune(schema, new, &last, &managers);
     }
-    let difference = stripped(merge::compare(place, live, &new));
-    let allowed = last_applied::allowed(place, live, writer.name);
-    managers.yield_to(&own, &difference, &allowed, writer.force)?;
-    last_applied::keep(&mut new, config, writer.name);
+    let difference = without_unowned(merge::compare(schema, live, &new));
+    let allowed = last_applied::allowed_conflicts(schema, live, writer.name);
+    managers.resolve_conflicts(&own, &difference, &allowed, writer.force)?;
+    last_applied::update_annotation(&mut new, config, writer.name);
     managers.write(live, &mut new);
     Ok(new)
 }
 
-/// Notes in `new` who owns what after `writer` made `new` of `old` by another way than apply.
-pub fn note(place: SchemaPath<'_>, old: Option<&Value>, new: &mut Value, writer: FieldManager<'_>) {
+/// Updates the managed fields of `new` after a write that is not an apply.
+pub fn note(schema: SchemaPath<'_>, old: Option<&Value>, new: &mut Value, writer: FieldManager<'_>) {
     let unset = json!({});
     let old = old.unwrap_or(&unset);
-    // A client that sends none leaves them as they are; one that sends an empty one clears them.
-    // Through a subresource nobody says who owns the object.
-    let sent = if writer.subresource.is_empty() { Managers::sent(new, old) } else { None };
-    let mut managers = sent.unwrap_or_else(|| Managers::of(old));
+    // Omitted managed fields are kept; one empty entry clears them. A subresource cannot set them.
+    let sent = if writer.subresource.is_empty() { ManagedFields::from_request(new, old) } else { None };
+    let mut managers = sent.unwrap_or_else(|| ManagedFields::of(old));
     if managers.is_empty() && old.get("metadata").is_some() {
-        // Nobody has said who owns what of it: that begins with the next who applies.
+        // The object is not tracked. Tracking starts with the next apply.
         return managers.write(old, new);
     }
-    let difference = stripped(merge::compare(place, old, new));
+    let difference = without_unowned(merge::compare(schema, old, new));
     managers.update(&Manager::updater(writer), &difference);
     managers.write(old, new);
 }
 
-/// What is wrong with a document that is to be applied: where, and that an item lacks its key or has it twice.
+/// Validates the list keys of an apply configuration.
 ///
 /// # Errors
-/// In the words of `structured-merge-diff`.
-pub fn check(place: SchemaPath<'_>, config: &Value) -> Result<(), String> {
-    merge::check(place, config, "")
+/// The message of `structured-merge-diff` for an item with a missing or duplicate key.
+pub fn check(schema: SchemaPath<'_>, config: &Value) -> Result<(), String> {
+    merge::check(schema, config, "")
 }
 
-/// Takes away what the applier had said before and nobody says now.
-fn prune(place: SchemaPath<'_>, merged: Value, last: &FieldSet, managers: &Managers<'_>) -> Value {
-    // What nobody owns stays: with the last label that somebody applied, the metadata does not go.
+/// Removes the fields of the previous configuration that no manager owns now.
+fn prune(schema: SchemaPath<'_>, merged: Value, last: &FieldSet, managers: &ManagedFields<'_>) -> Value {
+    // Keep unowned fields: removing the last applied label must not remove `metadata`.
     let mut managed = FieldSet::default();
     for path in UNOWNED {
         path.iter().fold(&mut managed, |set, name| set.at(PathElement::Field((*name).to_owned()))).member = true;
@@ -93,14 +91,15 @@ fn prune(place: SchemaPath<'_>, merged: Value, last: &FieldSet, managers: &Manag
     for set in managers.sets() {
         managed = managed.union(set);
     }
-    let mut there = FieldSet::default();
-    merge::fields(place, &merged, &mut there);
-    let gone =
-        merge::named(place, &there).intersection(&merge::named(place, last)).difference(&merge::named(place, &managed));
-    merge::remove(place, merged, &gone)
+    let mut present = FieldSet::default();
+    merge::collect_fields(schema, &merged, &mut present);
+    let removed = merge::with_named_fields(schema, &present)
+        .intersection(&merge::with_named_fields(schema, last))
+        .difference(&merge::with_named_fields(schema, &managed));
+    merge::remove(schema, merged, &removed)
 }
 
-fn stripped(mut difference: Difference) -> Difference {
+fn without_unowned(mut difference: Difference) -> Difference {
     [&mut difference.added, &mut difference.modified, &mut difference.removed].into_iter().for_each(strip);
     difference
 }

@@ -1,14 +1,14 @@
-//! Kubernetes' `Status`: what a client did wrong, or what we could not do, in words that clients branch on.
-//! Reasons and codes are those of apimachinery's `metav1.StatusReason`.
+//! Kubernetes' `Status`, the error response of the API. Reasons and codes are those of `metav1.StatusReason`; clients
+//! depend on them.
 use serde_json::{Value, json};
 
-/// An error a client is sent. Boxed, so that a `Result` costs its callers a pointer and not what is rarely there.
+/// An error for a client. It is boxed to keep `Result` small.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Status(Box<Parts>);
+pub struct Status(Box<StatusFields>);
 
-/// What a `Status` says. `kind` is the plural resource, as Kubernetes has it.
+/// The fields of a `Status`. `kind` is the plural resource, as in Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parts {
+pub struct StatusFields {
     pub code: u16,
     pub reason: &'static str,
     pub message: String,
@@ -18,9 +18,9 @@ pub struct Parts {
     pub uid: String,
     pub causes: Vec<Cause>,
     pub retry_after_seconds: u32,
-    /// `metadata.continue`: how a list whose token is too old goes on.
+    /// `metadata.continue`: a token to resume a list whose token has expired.
     pub continuing: String,
-    /// `details` are there even if they say nothing: of errors that Kubernetes' REST machinery makes and not the resource.
+    /// Write `details` even if empty, as Kubernetes does for generic server errors.
     pub detailed: bool,
 }
 
@@ -42,15 +42,15 @@ impl Cause {
 }
 
 impl std::ops::Deref for Status {
-    type Target = Parts;
+    type Target = StatusFields;
 
-    fn deref(&self) -> &Parts {
+    fn deref(&self) -> &StatusFields {
         &self.0
     }
 }
 
 impl std::ops::DerefMut for Status {
-    fn deref_mut(&mut self) -> &mut Parts {
+    fn deref_mut(&mut self) -> &mut StatusFields {
         &mut self.0
     }
 }
@@ -58,7 +58,7 @@ impl std::ops::DerefMut for Status {
 impl Status {
     #[must_use]
     pub fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
-        Self(Box::new(Parts {
+        Self(Box::new(StatusFields {
             code,
             reason,
             message: message.into(),
@@ -73,7 +73,7 @@ impl Status {
         }))
     }
 
-    /// One of the REST machinery: no object is named.
+    /// Marks a generic server error, which names no object.
     #[must_use]
     pub fn detailed(mut self) -> Self {
         self.detailed = true;

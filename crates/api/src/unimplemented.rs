@@ -1,8 +1,8 @@
-//! What is accepted and stored, and has no effect yet: whoever writes it gets a `Warning` header.
+//! Warnings for fields that Rutter accepts and stores, but does not implement yet.
 //!
-//! `data/unimplemented.tsv` has a line for each: storage resource, field (`spec.list[].member`; empty: the whole kind; `spec.member=A,B`: these
-//! values alone), warning. What is said of `pods` holds for pod templates too, and of `containers` for `initContainers`. Whoever implements a
-//! part removes its line.
+//! `data/unimplemented.tsv` has a line for each: storage resource, field and warning. The field is `spec.list[].field`,
+//! empty for the whole kind, or `spec.field=A,B` for certain values. Lines for `pods` also apply to pod templates, and
+//! lines for `containers` to `initContainers`. Remove a line when you implement its feature.
 use crate::kind::Kind;
 use crate::kinds;
 use crate::validation::path;
@@ -10,17 +10,18 @@ use serde_json::Value;
 use std::sync::LazyLock;
 
 static TABLE: &str = include_str!("../data/unimplemented.tsv");
-static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| TABLE.lines().skip(1).filter_map(Row::read).collect());
+static ROWS: LazyLock<Vec<UnimplementedField>> =
+    LazyLock::new(|| TABLE.lines().skip(1).filter_map(UnimplementedField::read).collect());
 
-struct Row {
+struct UnimplementedField {
     resource: &'static str,
     field: &'static str,
-    /// Between commas; empty: all that say anything.
+    /// Comma-separated. If empty, every set value matches.
     values: &'static str,
     warning: &'static str,
 }
 
-impl Row {
+impl UnimplementedField {
     fn read(line: &'static str) -> Option<Self> {
         let mut cells = line.split('\t');
         let (resource, field) = (cells.next()?, cells.next()?);
@@ -29,53 +30,53 @@ impl Row {
     }
 }
 
-/// What the author of `object` is warned of.
+/// Returns a warning for each unimplemented feature that `object` uses.
 #[must_use]
 pub fn warnings(kind: &Kind, object: &Value) -> Vec<String> {
     let template = kinds::strategy(kind).pod_template;
-    let warning = |row: &Row| {
+    let warning = |row: &UnimplementedField| {
         if *row.resource == *kind.resource {
-            return told(row, object, "");
+            return warning_for(row, object, "");
         }
         let path = template.filter(|_| row.resource == "pods")?;
         let of = path.split('.').try_fold(object, |value, member| value.get(member))?;
-        told(row, of, path)
+        warning_for(row, of, path)
     };
     ROWS.iter().filter_map(warning).collect()
 }
 
-/// The fields of a resource that have no effect yet, each as `spec.list[].member`.
+/// Returns the unimplemented fields of a resource, each as `spec.list[].field`.
 pub fn fields(resource: &str) -> impl Iterator<Item = &'static str> {
     ROWS.iter().filter(move |row| row.resource == resource && !row.field.is_empty()).map(|row| row.field)
 }
 
-/// The warning, if `object` has the row's field. `path`: where the object stands in what the client wrote.
-fn told(row: &Row, object: &Value, path: &str) -> Option<String> {
+/// Returns the row's warning if `object` uses its field. `path` is the position of `object` in the request body.
+fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<String> {
     if row.field.is_empty() {
         return Some(row.warning.to_owned());
     }
     let init = row.field.replace("spec.containers[]", "spec.initContainers[]");
-    let place = [row.field, &init].into_iter().find_map(|field| used(object, field, row.values, path));
+    let place = [row.field, &init].into_iter().find_map(|field| find_use(object, field, row.values, path));
     place.map(|place| format!("{place}: {}", row.warning))
 }
 
-/// The place of the first value of `field` in `value` that is one of `values`, or says anything if there are none.
-fn used(value: &Value, field: &str, values: &str, path: &str) -> Option<String> {
+/// Returns the path of the first occurrence of `field` that has one of `values`, or is set if `values` is empty.
+fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<String> {
     if field.is_empty() {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let named = if values.is_empty() { says(value) } else { values.split(',').any(|named| named == text) };
+        let named = if values.is_empty() { is_set(value) } else { values.split(',').any(|named| named == text) };
         return named.then(|| path.to_owned());
     }
     let (name, rest) = field.split_once('.').unwrap_or((field, ""));
     let Some(list) = name.strip_suffix("[]") else {
-        return used(value.get(name)?, rest, values, &path::member(path, name));
+        return find_use(value.get(name)?, rest, values, &path::member(path, name));
     };
     let here = path::member(path, list);
     let items = value.get(list)?.as_array()?;
-    items.iter().enumerate().find_map(|(at, item)| used(item, rest, values, &path::item(&here, at)))
+    items.iter().enumerate().find_map(|(at, item)| find_use(item, rest, values, &path::item(&here, at)))
 }
 
-fn says(value: &Value) -> bool {
+fn is_set(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => false,
         Value::String(text) => !text.is_empty(),
@@ -96,7 +97,7 @@ mod tests {
         known.unwrap_or_else(|| panic!("no built-in kind is stored as {resource}"))
     }
 
-    /// A line that names nothing would never warn.
+    /// A line with a misspelled kind or field would never warn.
     #[test]
     fn every_line_names_a_kind_and_a_field() {
         assert_eq!(ROWS.len(), TABLE.lines().count() - 1);
@@ -111,13 +112,13 @@ mod tests {
 
     #[test]
     fn only_what_is_used_is_warned_of() {
-        let row = Row::read("pods\tspec.containers[].volumeDevices\tnot yet").expect("a row");
+        let row = UnimplementedField::read("pods\tspec.containers[].volumeDevices\tnot yet").expect("a row");
         let with = |devices: Value| json!({"spec": {"containers": [{"name": "a"}, {"volumeDevices": devices}]}});
-        assert_eq!(told(&row, &with(json!([])), ""), None);
+        assert_eq!(warning_for(&row, &with(json!([])), ""), None);
         let place = "spec.template.spec.containers[1].volumeDevices: not yet";
-        assert_eq!(told(&row, &with(json!([{"name": "d"}])), "spec.template").as_deref(), Some(place));
-        let users = Row::read("pods\tspec.hostUsers=false\tnot yet").expect("a row");
-        let told_of = |users_of_host: bool| told(&users, &json!({"spec": {"hostUsers": users_of_host}}), "");
+        assert_eq!(warning_for(&row, &with(json!([{"name": "d"}])), "spec.template").as_deref(), Some(place));
+        let users = UnimplementedField::read("pods\tspec.hostUsers=false\tnot yet").expect("a row");
+        let told_of = |users_of_host: bool| warning_for(&users, &json!({"spec": {"hostUsers": users_of_host}}), "");
         assert_eq!((told_of(true), told_of(false).as_deref()), (None, Some("spec.hostUsers: not yet")));
         let services =
             warnings(kind("apiservices.apiregistration.k8s.io"), &json!({"spec": {"service": {"name": "s"}}}));

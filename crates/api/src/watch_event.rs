@@ -1,4 +1,4 @@
-//! What happened to one object: what watchers, deciders and nodes are told.
+//! A change to one object, as delivered to watches, controllers and nodes.
 use crate::object::Object;
 use crate::revision::{Millis, Revision};
 use std::sync::Arc;
@@ -10,12 +10,12 @@ pub enum EventType {
     Deleted,
 }
 
-/// One step of the revision counter.
+/// The change made at one revision.
 #[derive(Clone, Debug)]
 pub struct WatchEvent {
     pub act: EventType,
     pub revision: Revision,
-    /// The entry's stamp.
+    /// The timestamp of the log entry.
     pub time: Millis,
     /// The object after the change; if deleted, its last state under the revision of its deletion.
     pub object: Arc<Object>,

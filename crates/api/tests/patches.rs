@@ -3,7 +3,7 @@ use api::patch::{json, merge};
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 
-/// Appendix A, where target and patch are objects; a patch that is none is refused, as it would replace the object.
+/// The examples of appendix A whose target is an object. A patch that is not an object is rejected.
 #[test]
 fn merge_patches_as_in_the_rfc() {
     let table = [
@@ -91,7 +91,8 @@ fn json_patches_as_in_the_rfc() {
             json!([{"op": "add", "path": "/foo/-", "value": ["abc", "def"]}]),
             Some(json!({"foo": ["bar", ["abc", "def"]]})),
         ),
-        // Of the sections before: a place must be there, a document may be replaced, nothing moves into itself.
+        // From the RFC's main text: the target must exist, the root can be replaced, and a value cannot move into
+        // itself.
         (json!({"foo": [1, 2]}), json!([{"op": "add", "path": "/foo/3", "value": 3}]), None),
         (json!({"foo": [1, 2]}), json!([{"op": "add", "path": "/foo/01", "value": 3}]), None),
         (json!({"foo": 1}), json!([{"op": "replace", "path": "", "value": {"a": 1}}]), Some(json!({"a": 1}))),

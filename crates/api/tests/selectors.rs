@@ -1,4 +1,4 @@
-//! Selectors against what they say: requirements are drawn, written as a client writes them, and asked of drawn labels.
+//! Property tests of selectors: random requirements are formatted, parsed, and matched against random labels.
 use api::object::key::Key;
 use api::selector::{FieldSelector, LabelSelector};
 use proptest::prelude::*;
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
-enum Want {
+enum ModelRequirement {
     In(Vec<String>),
     NotIn(Vec<String>),
     Exists,
@@ -15,7 +15,7 @@ enum Want {
     Less(i64),
 }
 
-impl Want {
+impl ModelRequirement {
     fn text(&self, key: &str, spelling: usize) -> String {
         match (self, spelling) {
             (Self::In(values), 0) if values.len() == 1 => format!("{key}={}", values[0]),
@@ -30,7 +30,7 @@ impl Want {
         }
     }
 
-    /// As LabelSelectors write it, which cannot compare.
+    /// Returns the LabelSelector form, which has no numeric comparisons.
     fn expression(&self, key: &str) -> Option<Value> {
         Some(match self {
             Self::In(values) => json!({"key": key, "operator": "In", "values": values}),
@@ -63,15 +63,15 @@ fn value() -> impl Strategy<Value = String> {
     ]
 }
 
-fn wants() -> impl Strategy<Value = Vec<(String, Want, usize)>> {
+fn wants() -> impl Strategy<Value = Vec<(String, ModelRequirement, usize)>> {
     let values = || proptest::collection::vec(value(), 1..4);
     let want = prop_oneof![
-        values().prop_map(Want::In),
-        values().prop_map(Want::NotIn),
-        Just(Want::Exists),
-        Just(Want::Absent),
-        (0..9_i64).prop_map(Want::Greater),
-        (0..9_i64).prop_map(Want::Less),
+        values().prop_map(ModelRequirement::In),
+        values().prop_map(ModelRequirement::NotIn),
+        Just(ModelRequirement::Exists),
+        Just(ModelRequirement::Absent),
+        (0..9_i64).prop_map(ModelRequirement::Greater),
+        (0..9_i64).prop_map(ModelRequirement::Less),
     ];
     let key = prop_oneof![Just("a"), Just("b"), Just("in"), Just("x.io/c")].prop_map(str::to_owned);
     proptest::collection::vec((key, want, 0..3_usize), 0..4)

@@ -232,6 +232,13 @@ async fn a_node_writes_itself_and_its_pods() {
         ),
         (
             "PATCH",
+            format!("{PODS}/pod-n1/status"),
+            json!({"status": {"extendedResourceClaimStatus": {"resourceClaimName": "other"}}}),
+            403,
+            "node \"n1\" cannot update extended resource claim status",
+        ),
+        (
+            "PATCH",
             format!("{PODS}/pod-n2/status"),
             status,
             403,
@@ -317,7 +324,11 @@ async fn a_node_makes_only_mirrors_of_what_it_runs() {
     let one = node("n1");
     let uid = admin(&server, "GET", &format!("{NODE_PATH}/n1"), Value::Null).await.json()["metadata"]["uid"].clone();
     type Change = fn(&mut Value);
-    let table: [(Change, &str); 12] = [
+    let table: [(Change, &str); 13] = [
+        (
+            |pod| pod["spec"]["volumes"] = json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": {}}}]),
+            "can not create pods that reference persistentvolumeclaims",
+        ),
         (
             |pod| pod["metadata"]["annotations"] = json!({}),
             "pod does not have \"kubernetes.io/config.mirror\" annotation, node \"n1\" can only create mirror pods",

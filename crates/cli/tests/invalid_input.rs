@@ -104,11 +104,11 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
 
     // Tokens.
     assert_fails(&dir, &join("control", "m4", &changed), "knows no token");
-    assert_fails(&dir, &join("control", "m4", &member[..member.len() - 4]), "its end is cut or changed");
+    assert_fails(&dir, &join("control", "m4", &member[..member.len() - 4]), "its last part is truncated or altered");
     assert_fails(&dir, &join("control", "m4", &node), "it is for a node, not for a member");
     assert_fails(&dir, &join("node", "n1", &member), "it is for a member, not for a node");
     assert_fails(&dir, &join("control", "m4", &node.replace("rutter.node", "rutter.member")), "knows no token");
-    assert_fails(&dir, &join("control", "m4", &foreign), "not of this cluster");
+    assert_fails(&dir, &join("control", "m4", &foreign), "not valid for this cluster");
     assert_fails(&dir, &join("node", "n1", "nonsense"), "rutter.ROLE.ID.SECRET.EXPIRY.PIN");
     std::thread::sleep(Duration::from_millis(2_500));
     assert_fails(&dir, &join("node", "n1", &short), "expired");

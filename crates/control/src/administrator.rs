@@ -94,7 +94,7 @@ mod tests {
     fn a_good_certificate_is_kept() {
         let (place, now) = (tempfile::tempdir().expect("a directory"), Millis(1_800_000_000_000));
         let directory = Directory::open(place.path()).expect("opens");
-        let authority = Arc::new(Authority::found("c1", now).expect("founds"));
+        let authority = Arc::new(Authority::generate("c1", now).expect("founds"));
         let info = |api: &str| MemberInfo { id: 1, name: "m1".into(), link: String::new(), api: api.into() };
         let address = "10.0.0.1:6443".parse().expect("an address");
         let keep = |api: &str, days: u64| {

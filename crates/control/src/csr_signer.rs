@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
 use link::authority::Authority;
-use link::csr_signers::{Signer, Wanted};
+use link::csr_signers::{CertificateRequest, Signer};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::{ResourceSubset, View};
@@ -83,7 +83,7 @@ impl Certificates {
         let usages: Vec<String> =
             request["spec"]["usages"].as_array()?.iter().filter_map(Value::as_str).map(str::to_owned).collect();
         let usages: Vec<&str> = usages.iter().map(String::as_str).collect();
-        let wanted = Wanted::read(&pem);
+        let wanted = CertificateRequest::read(&pem);
         if !decided(&request, "Approved") {
             let wanted = wanted.ok()?;
             let how = self.approves(view, &request, signer, &wanted, &usages)?;
@@ -92,7 +92,7 @@ impl Certificates {
             return Some((request, message));
         }
         let objection = match &wanted {
-            Ok(wanted) => signer.objects(wanted, &usages),
+            Ok(wanted) => signer.rejection(wanted, &usages),
             Err(why) => Some(why.to_string()),
         };
         let seconds = request["spec"]["expirationSeconds"].as_u64();
@@ -119,10 +119,10 @@ impl Certificates {
         view: &View,
         request: &Value,
         signer: Signer,
-        wanted: &Wanted,
+        wanted: &CertificateRequest,
         usages: &[&str],
     ) -> Option<&'static str> {
-        if signer != Signer::KubeletClient || signer.objects(wanted, usages).is_some() {
+        if signer != Signer::KubeletClient || signer.rejection(wanted, usages).is_some() {
             return None;
         }
         let user = asker(&request["spec"]);
@@ -192,7 +192,7 @@ mod tests {
 
     async fn after(value: &Value) -> Value {
         let member = Member::standalone();
-        let authority = Arc::new(Authority::found("c", Millis(rt::wall())).expect("founded"));
+        let authority = Arc::new(Authority::generate("c", Millis(rt::wall())).expect("founded"));
         let api = ApiServer::new(apiserver::state::ServerConfig::new(member.clone()));
         apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
         let body = api::kinds::body(REQUESTS, value).expect("a body");

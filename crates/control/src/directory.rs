@@ -163,7 +163,7 @@ impl Directory {
         if let Some(joining) = self.joining()? {
             return Ok(Key::of_pem(&joining.key)?);
         }
-        let key = Key::make()?;
+        let key = Key::generate()?;
         self.write_joining(&Joining { key: key.private_pem.clone(), ..Joining::default() })?;
         Ok(key)
     }
@@ -291,7 +291,7 @@ mod tests {
         let path = place.path().join("m1");
         let directory = Directory::open(&path).expect("opens");
         assert!(directory.identity("m1").expect("empty").is_none());
-        let authority = Authority::found("c1", Millis(rt::wall())).expect("founds");
+        let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
         let authority = Credentials::Authority(Arc::new(authority));
         directory.keep(&identity(), &authority).expect("writes");
         assert_eq!(directory.identity("m1").expect("reads").map(|(identity, _)| identity), Some(identity()));
@@ -307,7 +307,7 @@ mod tests {
             Ok(_) => panic!("taken"),
         };
         assert!(refused("m2").contains("it belongs to member m1 of cluster c1, not to m2"));
-        let other = Authority::found("c2", Millis(rt::wall())).expect("founds");
+        let other = Authority::generate("c2", Millis(rt::wall())).expect("founds");
         directory.write(AUTHORITY, other.certificate_pem()).expect("writes");
         assert!(refused("m1").contains("its authority is not that of cluster c1"));
         directory.write(IDENTITY, "{").expect("writes");
@@ -323,7 +323,7 @@ mod tests {
         let directory = Directory::open(place.path()).expect("opens");
         let key = directory.joining_key().expect("made").private_pem;
         assert!(directory.identity("m1").expect("reads").is_none(), "a key alone is no member");
-        let authority = Authority::found("c1", Millis(rt::wall())).expect("founds");
+        let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
         let own =
             authority.issue(&link::authority::CertificateSubject::Member { name: "m1".into() }, Millis(rt::wall()));
         let joining = Joining {

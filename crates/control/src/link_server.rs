@@ -11,8 +11,8 @@ use consensus::{ChangeError, Health, Member, MemberInfo};
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::frame::FrameError;
-use link::join::{Answer, Request};
-use link::limits::ARRIVING_MAX;
+use link::join::{JoinRequest, JoinResponse};
+use link::limits::HANDSHAKES_MAX;
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
@@ -70,7 +70,7 @@ impl LinkServer {
 
     /// Lets peers in until `stop`.
     pub async fn run(self, sessions: Arc<dyn Sessions>, stop: Stop) {
-        let arriving = Arc::new(Semaphore::new(ARRIVING_MAX));
+        let arriving = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         while let Some(Some(knock)) = stop.unless(sessions.accept()).await {
             // More handshakes than that at once: the peer tries again.
             let Ok(place) = arriving.clone().try_acquire_owned() else { continue };
@@ -103,7 +103,7 @@ impl LinkServer {
                     });
                 }
             }
-            Peer::Nobody => {
+            Peer::Anonymous => {
                 if rt::timeout(HELLO_MAX, self.stranger(&session)).await.is_none() {
                     session.close("no request to join came in time");
                 }
@@ -116,7 +116,7 @@ impl LinkServer {
         let Some(first) = receiver.frame().await? else { return Ok(()) };
         if let [CONSENSUS, ids @ ..] = &*first {
             let ids: [u8; 16] =
-                ids.try_into().map_err(|_| FrameError::Garbage("two members' ids have 16 bytes".into()))?;
+                ids.try_into().map_err(|_| FrameError::Malformed("two members' ids have 16 bytes".into()))?;
             let ids = u128::from_be_bytes(ids);
             let (from, to) = ((ids >> 64) as u64, ids as u64);
             let Some(request) = receiver.frame().await? else { return Ok(()) };
@@ -129,7 +129,7 @@ impl LinkServer {
             return sender.finish().await;
         }
         let asked: MemberRequest =
-            serde_json::from_slice(&first).map_err(|why| FrameError::Garbage(why.to_string()))?;
+            serde_json::from_slice(&first).map_err(|why| FrameError::Malformed(why.to_string()))?;
         let told = match asked {
             MemberRequest::NodeStream { node, stream } => {
                 return self.opened()?.nodes.relay(&node, stream, sender, receiver).await;
@@ -234,14 +234,14 @@ impl LinkServer {
     /// Hears the one request of a peer without a certificate.
     async fn stranger(&self, session: &Session) {
         let Ok((mut sender, mut receiver)) = session.accept().await else { return };
-        let Ok(Some(request)) = receiver.json::<Request>().await else {
+        let Ok(Some(request)) = receiver.json::<JoinRequest>().await else {
             return session.close("that is no request to join");
         };
         let answer = match self.admit(&request).await {
             Ok(answer) => answer,
             Err(why) => {
                 tracing::info!(remote = session.remote(), name = request.name, %why, "not let in");
-                Answer::Refused { why: why.to_string() }
+                JoinResponse::Refused { why: why.to_string() }
             }
         };
         if sender.json(&answer).await.is_ok() && sender.finish().await.is_ok() {
@@ -249,7 +249,7 @@ impl LinkServer {
         }
     }
 
-    async fn admit(&self, request: &Request) -> Result<Answer, LinkError> {
+    async fn admit(&self, request: &JoinRequest) -> Result<JoinResponse, LinkError> {
         let authority = &self.opened()?.authority;
         let token = Token::parse(&request.token)?;
         if token.pin != authority.pin()? {
@@ -277,7 +277,7 @@ impl LinkServer {
         let certificate = authority.sign(&holder, &request.public_key, now)?;
         join_tokens::spend(&self.member, &view, &token, &request.name, &request.public_key).await?;
         tracing::info!(name = request.name, role = token.role.text(), token = token.id, "let in");
-        Ok(Answer::Welcome {
+        Ok(JoinResponse::Welcome {
             member_id,
             cluster: self.cluster.to_string(),
             certificate,

@@ -55,7 +55,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, ControlError>> {
         let now = Millis(rt::wall());
         let cluster: Arc<str> = identity.cluster.as_str().into();
         let (own, secret) = proof(&identity.name, &credentials, now)?;
-        let taken = |why: &LinkError| matches!(why, LinkError::Taken { .. });
+        let taken = |why: &LinkError| matches!(why, LinkError::AddressInUse { .. });
         let endpoint =
             wait_for_release::retry_while_in_use(taken, || Endpoint::serve(config.link, &own, secret)).await?;
         let link = endpoint.local_address()?;
@@ -231,7 +231,7 @@ async fn begin(config: &Config, directory: &Directory) -> Result<(MemberIdentity
         Begin::Resume => return Err(ControlError::Nothing { path: config.dir.clone() }),
         Begin::Found => {
             let cluster = format!("rutter-{:08x}", rt::random() >> 32);
-            let authority = Authority::found(&cluster, now)?;
+            let authority = Authority::generate(&cluster, now)?;
             let members = Vec::new();
             (
                 MemberIdentity {

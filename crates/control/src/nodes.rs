@@ -2,7 +2,6 @@
 //! leader only. A session is the node's heartbeat: whether a node lives is never written while nothing changes.
 mod certificate;
 mod liveness;
-mod named;
 mod report;
 mod routes;
 mod sessions;
@@ -117,10 +116,12 @@ impl Nodes {
         let late = || closed("the node did not say hello in time");
         let (mut sender, receiver, hello) = rt::timeout(HELLO_MAX, hello).await.ok_or_else(late)??;
         let Some(FromNode::Hello { node: named, seen, version }) = hello else {
-            return Err(FrameError::Garbage("the first word of a node must be hello".into()).into());
+            return Err(FrameError::Malformed("the first word of a node must be hello".into()).into());
         };
         if named != node {
-            return Err(LinkError::Stranger(format!("its certificate is of node {node}, it calls itself {named}")));
+            return Err(LinkError::ForeignCluster(format!(
+                "its certificate is of node {node}, it calls itself {named}"
+            )));
         }
         if self.member.leading().is_none() || self.table.is_shut() || self.table.count() >= SESSIONS_MAX {
             sender.json(&ToNode::Elsewhere { leader: self.leader_address() }).await?;
@@ -306,7 +307,7 @@ impl Watches {
 }
 
 fn json(word: &ToNode) -> Result<Bytes, LinkError> {
-    let text = serde_json::to_vec(word).map_err(|why| FrameError::Garbage(why.to_string()))?;
+    let text = serde_json::to_vec(word).map_err(|why| FrameError::Malformed(why.to_string()))?;
     Ok(text.into())
 }
 
@@ -375,7 +376,7 @@ async fn hear(mut receiver: Receiver, reports: mpsc::Sender<FromNode>, outbox: m
                 Ok(pong) => tell(&outbox, pong).await,
                 Err(why) => Err(why),
             },
-            FromNode::Hello { .. } => Err(FrameError::Garbage("a second hello".into()).into()),
+            FromNode::Hello { .. } => Err(FrameError::Malformed("a second hello".into()).into()),
             report => reports.send(report).await.map_err(|_| LinkError::Closed("the session ends".into())),
         };
         if let Err(why) = told {

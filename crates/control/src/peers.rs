@@ -91,7 +91,7 @@ impl Peers {
     /// # Errors
     /// If it cannot be reached.
     pub async fn open(&self, address: &str, head: &MemberRequest) -> Result<(Sender, Receiver), LinkError> {
-        let text = serde_json::to_vec(head).map_err(|why| link::frame::FrameError::Garbage(why.to_string()))?;
+        let text = serde_json::to_vec(head).map_err(|why| link::frame::FrameError::Malformed(why.to_string()))?;
         let late = || LinkError::Unreachable { address: address.into(), why: "no stream in time".into() };
         rt::timeout(ASK_MAX, self.stream(address, &text)).await.ok_or_else(late)?
     }
@@ -128,7 +128,7 @@ impl Shared {
             Err(why) => why,
             Ok(session) if !matches!(session.peer(), Peer::Member(_)) => {
                 session.close("not a member");
-                LinkError::Stranger("who answers is not a member".into())
+                LinkError::ForeignCluster("who answers is not a member".into())
             }
             Ok(session) => {
                 tracing::debug!(%address, peer = %session.peer(), "connected");

@@ -11,7 +11,7 @@ use control::nodes::Nodes;
 use control::stop::Stop;
 use link::authority::{Authority, Key};
 use link::error::LinkError;
-use link::message::{AskCertificate, CertificateAnswer, FromNode, NodeStream, StreamReply, ToNode};
+use link::message::{FromNode, NodeStream, RenewalRequest, RenewalResponse, StreamReply, ToNode};
 use link::peer::Peer;
 use link::renewal::node_is_due;
 use link::session::{Receiver, Sender, Session};
@@ -148,8 +148,8 @@ async fn a_node_is_told_what_concerns_it_and_reports() {
 }
 
 /// What the member says of the node's certificate.
-async fn certificate(session: &Session, key: Option<&Key>) -> CertificateAnswer {
-    let asked = AskCertificate { public_key: key.map(|key| key.public_pem.clone()) };
+async fn certificate(session: &Session, key: Option<&Key>) -> RenewalResponse {
+    let asked = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };
     let answer = session.call(&serde_json::to_vec(&asked).expect("JSON")).await.expect("answers");
     serde_json::from_slice(&answer).expect("an answer")
 }
@@ -158,17 +158,17 @@ async fn certificate(session: &Session, key: Option<&Key>) -> CertificateAnswer 
 #[tokio::test]
 async fn a_deleted_node_is_not_registered_again() {
     let (member, now) = (Member::standalone(), Millis(rt::wall()));
-    let authority = Arc::new(Authority::found("c", now).expect("founds"));
+    let authority = Arc::new(Authority::generate("c", now).expect("founds"));
     let signer = Arc::new(Signer::from_seed(&authority.token_seed()));
     let nodes = Nodes::new(member.clone(), "m1", None).signing(signer, authority);
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
     agent.hear_all(&["welcome full=true", "through"]).await;
-    assert_eq!(certificate(&agent.session, None).await, CertificateAnswer::NotRegistered);
+    assert_eq!(certificate(&agent.session, None).await, RenewalResponse::NotRegistered);
     agent.say(FromNode::Register { object: node_object("n1") }).await;
     agent.hear_all(&["set nodes n1", "through"]).await;
-    assert_eq!(certificate(&agent.session, None).await, CertificateAnswer::Current);
-    let CertificateAnswer::Renewed { certificate: pem } =
-        certificate(&agent.session, Some(&Key::make().expect("a key"))).await
+    assert_eq!(certificate(&agent.session, None).await, RenewalResponse::Current);
+    let RenewalResponse::Renewed { certificate: pem } =
+        certificate(&agent.session, Some(&Key::generate().expect("a key"))).await
     else {
         panic!("not renewed")
     };
@@ -187,11 +187,11 @@ async fn a_deleted_node_is_not_registered_again() {
     assert!(member.view().get_key(&node).is_none(), "it stays deleted");
     // So does another session, with the certificate that was renewed.
     let (session, theirs) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
-    rt::spawn("serve", async move { nodes.serve(theirs.known()).await });
+    rt::spawn("serve", async move { nodes.serve(theirs.without_registration()).await });
     let (mut sender, _receiver) = session.open().await.expect("opens");
     sender.json(&FromNode::Hello { node: "n1".into(), seen: 0, version: "test".into() }).await.expect("sends");
     sender.json(&FromNode::Register { object: node_object("n1") }).await.expect("sends");
-    assert_eq!(certificate(&session, Some(&Key::make().expect("a key"))).await, CertificateAnswer::Deleted);
+    assert_eq!(certificate(&session, Some(&Key::generate().expect("a key"))).await, RenewalResponse::Deleted);
     rt::sleep(Duration::from_millis(100)).await;
     assert!(member.view().get_key(&node).is_none(), "it stays deleted");
 }

@@ -100,7 +100,7 @@ async fn three_members_from_nothing_and_without_their_leader() {
     first.stop().await;
     within("another leads", async || second.member().leading().or(third.member().leading())).await;
     let made = token(&second, "node").await;
-    let (made, key) = (Token::parse(&made).expect("reads"), Key::make().expect("a key"));
+    let (made, key) = (Token::parse(&made).expect("reads"), Key::generate().expect("a key"));
     let joined = link::join::join(&[third.link().to_string()], &made, Role::Node, "n1", &key).await;
     let identity = joined.expect("a node joins through any member").identity;
     let session = Endpoint::dial(&identity).expect("dials").connect(&second.link().to_string()).await;
@@ -200,7 +200,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     // A directory belongs to its member and its cluster: it neither founds nor joins another.
     let told = async |begin| start(&config("m2", dir.path(), begin)).await.map(|_| ()).expect_err("no").to_string();
     assert!(told(Begin::Found).await.contains("which joined cluster rutter-"));
-    let elsewhere = Token::make(Role::Member, 1, 2, api::revision::Millis(rt::wall() + 1_000), [3; 32]).to_string();
+    let elsewhere = Token::new(Role::Member, 1, 2, api::revision::Millis(rt::wall() + 1_000), [3; 32]).to_string();
     assert!(told(with_at(&first, &elsewhere)).await.contains("the token is of another cluster"));
     first.stop().await;
     new.stop().await;
@@ -249,7 +249,7 @@ async fn a_member_goes_on_from_its_directory() {
     assert!(again.member().view().revision() >= revision, "what was acknowledged is there");
     let token = Token::parse(&made).expect("reads");
     let join = async |name: &str| {
-        let key = Key::make().expect("a key");
+        let key = Key::generate().expect("a key");
         link::join::join(&[again.link().to_string()], &token, Role::Node, name, &key).await
     };
     let joined = join("n1").await;
@@ -278,7 +278,7 @@ async fn bad_beginnings_are_told_in_one_line() {
     errors.push(told(config("m2", dir.path(), with("garbage"))).await);
     errors.push(told(config("m2", dir.path(), with(&good.replace("rutter.member", "rutter.node")))).await);
     errors.push(told(config("m2", dir.path(), with(&token(&first, "node").await))).await);
-    let forged = Token::make(
+    let forged = Token::new(
         Role::Member,
         1,
         2,
@@ -286,7 +286,7 @@ async fn bad_beginnings_are_told_in_one_line() {
         Token::parse(&good).expect("reads").pin,
     );
     errors.push(told(config("m2", dir.path(), with(&forged.to_string()))).await);
-    let foreign = Token::make(Role::Member, 1, 2, api::revision::Millis(rt::wall() + 1_000), [3; 32]);
+    let foreign = Token::new(Role::Member, 1, 2, api::revision::Millis(rt::wall() + 1_000), [3; 32]);
     errors.push(told(config("m2", dir.path(), with(&foreign.to_string()))).await);
     errors.push(told(config("M_2", dir.path(), with(&good))).await);
     errors.push(told(Config { link: first.link(), ..config("m2", dir.path(), Begin::Found) }).await);

@@ -7,11 +7,11 @@ use crate::framework::controller::Controller;
 use crate::framework::writes::drop_finalizer;
 use api::admission::storage_object_in_use_protection::{CLAIM, VOLUME};
 use api::decision::Decision;
+use api::kinds::core::pod::references::volume_claims;
 use api::object::Object;
 use api::object::key::Key;
 use api::unstructured::{list, text};
 use api::watch_event::{EventType, WatchEvent};
-use serde_json::Value;
 use store::context::Context;
 use store::view::View;
 
@@ -27,12 +27,13 @@ fn going(object: &Object) -> bool {
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
+    let ending = event.act == EventType::Deleted || object.facet.deleting.is_some();
     match &*object.key.resource {
         CLAIMS | VOLUMES if event.act != EventType::Deleted && going(object) => vec![object.key.clone()],
-        // Only the removal of a pod frees its claims.
-        "pods" if event.act == EventType::Deleted && view.count(CLAIMS, Some(&object.key.namespace)) > 0 => {
+        // A pod releases its claims when it is deleted, and its ephemeral claims when it has shut down.
+        "pods" if ending && view.count(CLAIMS, Some(&object.key.namespace)) > 0 => {
             let pod = object.value();
-            let claims = claims(&pod).map(|claim| Key::new(CLAIMS, &object.key.namespace, claim));
+            let claims = volume_claims(&pod).map(|claim| Key::new(CLAIMS, &object.key.namespace, &claim.name));
             claims.filter(|key| view.get_key(key).is_some_and(|claim| going(claim))).collect()
         }
         _ => Vec::new(),
@@ -44,24 +45,28 @@ fn all(view: &View) -> Vec<Key> {
     objects.filter(|object| going(object)).map(|object| object.key.clone()).collect()
 }
 
-/// The claims that a pod's volumes name.
-fn claims(pod: &Value) -> impl Iterator<Item = &str> {
-    let volumes = list(pod, "/spec/volumes").iter().map(|volume| text(volume, "/persistentVolumeClaim/claimName"));
-    volumes.filter(|claim| !claim.is_empty())
-}
-
-fn used(view: &View, claim: &Key) -> bool {
-    let pods = view.list("pods", Some(&claim.namespace));
+fn used(view: &View, claim: &Object) -> bool {
+    let pods = view.list("pods", Some(&claim.key.namespace));
     // An unbound pod is never scheduled with a claim that is being deleted.
     let mut placed = pods.filter(|pod| pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty()));
-    placed.any(|pod| claims(&pod.value()).any(|name| name == &*claim.name))
+    placed.any(|pod| pod_uses_claim(pod, claim))
+}
+
+/// An ephemeral claim counts only if the pod controls it and has not shut down. Otherwise, a foreground deletion would make
+/// pod and claim wait for each other (Kubernetes: `podUsesPVC`).
+fn pod_uses_claim(pod: &Object, claim: &Object) -> bool {
+    let value = pod.value();
+    let controlled = claim.facet.owners.iter().any(|owner| owner.controller && owner.uid == pod.uid.0);
+    let shut_down = pod.facet.deleting.is_some() && value["metadata"]["deletionGracePeriodSeconds"] == 0;
+    volume_claims(&value)
+        .any(|mounted| *mounted.name == *claim.key.name && (!mounted.ephemeral || controlled && !shut_down))
 }
 
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key).filter(|object| going(object)) else { return Decision::idle() };
     let value = object.value();
     let (finalizer, used) = match &*key.resource {
-        CLAIMS => (CLAIM, used(view, key)),
+        CLAIMS => (CLAIM, used(view, object)),
         _ => (VOLUME, text(&value, "/status/phase") == "Bound"),
     };
     if used || !list(&value, "/metadata/finalizers").iter().any(|held| held == finalizer) {

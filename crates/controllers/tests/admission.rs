@@ -135,3 +135,32 @@ fn a_claim_in_use_stays_until_its_pod_is_deleted() {
     cluster.advance(60);
     assert!(there(&cluster, "persistentvolumeclaims", "default").is_empty());
 }
+
+#[test]
+fn an_ephemeral_claim_is_protected_until_the_pod_that_controls_it_has_shut_down() {
+    const CLAIMS: &str = "persistentvolumeclaims";
+    let mut cluster = Cluster::new(1);
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "status": {"phase": "Running"},
+        "metadata": {"name": "p", "namespace": "default", "finalizers": ["example.com/keep"]},
+        "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}],
+            "volumes": [{"name": "own", "ephemeral": {}}, {"name": "foreign", "ephemeral": {}}]}});
+    cluster.create("pods", pod);
+    let uid = cluster.get("pods", "default", "p").expect("the pod")["metadata"]["uid"].clone();
+    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid, "controller": true});
+    for (name, owners) in [("p-own", json!([owner])), ("p-foreign", json!([]))] {
+        let metadata = json!({"name": name, "namespace": "default", "ownerReferences": owners});
+        cluster.create(
+            CLAIMS,
+            json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": {}}),
+        );
+        cluster.delete(CLAIMS, "default", name, "kubernetes.io/pvc-protection");
+    }
+    cluster.settle();
+    assert!(cluster.get(CLAIMS, "default", "p-own").is_some());
+    assert!(cluster.get(CLAIMS, "default", "p-foreign").is_none());
+    cluster.delete("pods", "default", "p", "");
+    cluster.update("pods", "default", "p", |pod| pod["metadata"]["deletionGracePeriodSeconds"] = 0.into());
+    cluster.settle();
+    assert!(cluster.get("pods", "default", "p").is_some(), "its finalizer keeps the pod");
+    assert!(cluster.get(CLAIMS, "default", "p-own").is_none());
+}

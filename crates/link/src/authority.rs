@@ -1,5 +1,5 @@
-//! The cluster's own certificate authority: ECDSA P-256, which rustls and every Kubernetes client accept. It signs; it keeps
-//! nothing, and asks no clock: whoever holds the files and the time hands them over.
+//! The cluster's certificate authority (CA). Keys are ECDSA P-256, which rustls and all Kubernetes clients accept. The
+//! caller stores the files and provides the time.
 use crate::error::LinkError;
 use crate::limits::{AUTHORITY_DAYS, NEW_NODE_DAYS, NODE_DAYS, PERSON_DAYS, SERVER_DAYS};
 use crate::peer::{MEMBER_PURPOSE, NEW_NODE_PURPOSE, NODE_GROUP, NODE_PREFIX, check_name};
@@ -14,7 +14,7 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-/// A certificate and its key, as PEM, and the authority's certificate: all that is needed to be someone.
+/// A certificate, its private key and the CA certificate, all in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
     pub authority_pem: String,
@@ -28,31 +28,31 @@ impl std::fmt::Debug for Identity {
     }
 }
 
-/// A key made on the machine that will use it; only the public half is sent.
+/// A key pair, generated on the machine that uses it. Only the public key is sent.
 pub struct Key {
     pub public_pem: String,
     pub private_pem: String,
 }
 
-/// Whom a certificate is for.
+/// The subject and purpose of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateSubject {
-    /// Serves and dials link.
+    /// Accepts and opens link sessions.
     Member { name: String },
-    /// Dials link; may use the API as a node.
+    /// Opens link sessions and may use the API as a node.
     Node { name: String },
-    /// The same, with the right to make its Node object: what a token gives.
+    /// A node that joined with a token. It may also create its Node object.
     NewNode { name: String },
-    /// The HTTPS server of one member. `names` are host names and addresses beside those every API server has.
+    /// The HTTPS server of one member. `names` are host names and addresses in addition to the standard ones.
     ApiServer { names: Vec<String> },
     /// A person or program that uses the API.
     Client { user: String, groups: Vec<String> },
 }
 
-/// BLAKE3 of the authority's certificate (DER): what a join token pins.
+/// BLAKE3 of the CA certificate (DER). A join token contains it.
 pub type AuthorityPin = [u8; 32];
 
-/// The key of the hashes that the cluster keeps of join tokens.
+/// The key for hashing stored join tokens.
 pub type TokenKey = [u8; 32];
 
 pub struct Authority {
@@ -73,26 +73,28 @@ const API_SERVER_NAMES: [&str; 7] = [
 ];
 
 impl Key {
-    /// # Errors
-    /// If the system gives no random numbers.
-    pub fn make() -> Result<Self, LinkError> {
-        Ok(Self::of(&KeyPair::generate().map_err(broken)?))
-    }
-
-    /// The key whose private half is given (PKCS #8, PEM).
+    /// Generates a key pair.
     ///
     /// # Errors
-    /// If it is none, or of a kind that is not known.
+    /// If the system's random generator fails.
+    pub fn generate() -> Result<Self, LinkError> {
+        Ok(Self::of(&KeyPair::generate().map_err(certificate_error)?))
+    }
+
+    /// Parses a private key (PKCS #8, PEM).
+    ///
+    /// # Errors
+    /// If the key is malformed or its algorithm is not supported.
     pub fn of_pem(private: &str) -> Result<Self, LinkError> {
-        Ok(Self::of(&KeyPair::from_pem(private).map_err(broken)?))
+        Ok(Self::of(&KeyPair::from_pem(private).map_err(certificate_error)?))
     }
 
-    /// The key whose private half is given (PKCS #8, DER).
+    /// Parses a private key (PKCS #8, DER).
     ///
     /// # Errors
-    /// If it is none, or of a kind that is not known.
+    /// If the key is malformed or its algorithm is not supported.
     pub fn of_der(private: &[u8]) -> Result<Self, LinkError> {
-        Ok(Self::of(&KeyPair::try_from(private).map_err(broken)?))
+        Ok(Self::of(&KeyPair::try_from(private).map_err(certificate_error)?))
     }
 
     fn of(key: &KeyPair) -> Self {
@@ -101,34 +103,34 @@ impl Key {
 }
 
 impl Authority {
-    /// A new authority for cluster `cluster`.
+    /// Generates a self-signed CA for the cluster with the id `cluster`.
     ///
     /// # Errors
-    /// If the system gives no random numbers.
-    pub fn found(cluster: &str, now: Millis) -> Result<Self, LinkError> {
-        let key = KeyPair::generate().map_err(broken)?;
+    /// If the system's random generator fails.
+    pub fn generate(cluster: &str, now: Millis) -> Result<Self, LinkError> {
+        let key = KeyPair::generate().map_err(certificate_error)?;
         let mut params = params("rutter", &[cluster.to_owned()], now, AUTHORITY_DAYS);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages =
             vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-        let certificate = params.self_signed(&key).map_err(broken)?;
+        let certificate = params.self_signed(&key).map_err(certificate_error)?;
         Self::open(&certificate.pem(), &key.serialize_pem())
     }
 
-    /// The authority that was kept as two files.
+    /// Loads a CA from its certificate and key.
     ///
     /// # Errors
-    /// If they are not a certificate and its key.
+    /// If either is malformed, or they do not match.
     pub fn open(certificate_pem: &str, key_pem: &str) -> Result<Self, LinkError> {
-        let key = KeyPair::from_pem(key_pem).map_err(broken)?;
+        let key = KeyPair::from_pem(key_pem).map_err(certificate_error)?;
         let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
-            .map_err(|why| LinkError::Certificate(format!("the authority's file is no PEM: {why}")))?;
+            .map_err(|why| LinkError::Certificate(format!("the CA certificate is not valid PEM: {why}")))?;
         let (_, parsed) = x509_parser::parse_x509_certificate(&der)
-            .map_err(|why| LinkError::Certificate(format!("the authority's certificate cannot be read: {why}")))?;
+            .map_err(|why| LinkError::Certificate(format!("the CA certificate cannot be parsed: {why}")))?;
         if parsed.public_key().raw != key.subject_public_key_info() {
-            return Err(LinkError::Certificate("the authority's key is not that of its certificate".into()));
+            return Err(LinkError::Certificate("the CA key does not match the CA certificate".into()));
         }
-        let issuer = Issuer::from_ca_cert_der(&der, key).map_err(broken)?;
+        let issuer = Issuer::from_ca_cert_der(&der, key).map_err(certificate_error)?;
         Ok(Self { issuer, certificate_pem: certificate_pem.to_owned(), key_pem: key_pem.to_owned() })
     }
 
@@ -142,20 +144,19 @@ impl Authority {
         &self.key_pem
     }
 
-    /// What signs.
     pub(crate) fn issuer(&self) -> &Issuer<'static, KeyPair> {
         &self.issuer
     }
 
-    /// What tokens of this cluster pin.
+    /// Returns the pin for this cluster's join tokens.
     ///
     /// # Errors
-    /// Never for an authority that was opened.
+    /// None in practice: the certificate was checked when the CA was loaded.
     pub fn pin(&self) -> Result<AuthorityPin, LinkError> {
         pin(&self.certificate_pem)
     }
 
-    /// The secret with which member `name` ends the sessions of its lives before.
+    /// Derives the secret with which member `name` resets the sessions from before a restart.
     #[must_use]
     pub fn reset_secret(&self, name: &str) -> ResetSecret {
         let mut hasher = blake3::Hasher::new_derive_key("rutter 1 stateless reset");
@@ -164,32 +165,33 @@ impl Authority {
         ResetSecret(*hasher.finalize().as_bytes())
     }
 
-    /// What the key is made of that signs the tokens of service accounts: the same on each member, who all hold the authority.
+    /// Derives the seed of the key that signs service account tokens. All members have the CA key and get the same
+    /// seed.
     #[must_use]
     pub fn token_seed(&self) -> [u8; 32] {
         blake3::derive_key("rutter 1 service account tokens", self.key_pem.as_bytes())
     }
 
-    /// Every member has the same.
+    /// Derives the key for join token hashes, which is the same on every member.
     #[must_use]
     pub fn token_key(&self) -> TokenKey {
         blake3::derive_key("rutter 1 join tokens", self.key_pem.as_bytes())
     }
 
-    /// A certificate for `holder` with a new key.
+    /// Generates a key pair and signs a certificate for it.
     ///
     /// # Errors
-    /// If a name cannot stand in a certificate.
+    /// If a name is not valid in a certificate.
     pub fn issue(&self, holder: &CertificateSubject, now: Millis) -> Result<Identity, LinkError> {
-        let key = Key::make()?;
+        let key = Key::generate()?;
         let certificate_pem = self.sign(holder, &key.public_pem, now)?;
         Ok(Identity { authority_pem: self.certificate_pem.clone(), certificate_pem, key_pem: key.private_pem })
     }
 
-    /// A certificate (PEM) for `holder` over a public key (PEM) that it has made itself.
+    /// Signs a certificate (PEM) for the subject's own public key (PEM).
     ///
     /// # Errors
-    /// If a name cannot stand in a certificate or the key is none.
+    /// If the key is malformed or a name is not valid in a certificate.
     pub fn sign(&self, holder: &CertificateSubject, public_pem: &str, now: Millis) -> Result<String, LinkError> {
         let public = SubjectPublicKeyInfo::from_pem(public_pem)
             .map_err(|why| LinkError::Certificate(format!("the public key cannot be read: {why}")))?;
@@ -216,38 +218,38 @@ impl Authority {
                 (params(user, groups, now, PERSON_DAYS), vec![], vec![client])
             }
         };
-        params.subject_alt_names = CertificateParams::new(names).map_err(broken)?.subject_alt_names;
+        params.subject_alt_names = CertificateParams::new(names).map_err(certificate_error)?.subject_alt_names;
         params.extended_key_usages = uses;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
         params.use_authority_key_identifier_extension = true;
-        let certificate = params.signed_by(&public, &self.issuer).map_err(broken)?;
+        let certificate = params.signed_by(&public, &self.issuer).map_err(certificate_error)?;
         match holder {
             CertificateSubject::Client { user, groups } if groups.len() > 1 => {
-                let broken = || LinkError::Certificate("the certificate does not take its groups".into());
-                x509_name::named(certificate.der(), &x509_name::name(user, groups), self.issuer.key())
-                    .ok_or_else(broken)
+                let certificate_error = || LinkError::Certificate("failed to add the groups to its subject".into());
+                x509_name::replace_subject(certificate.der(), &x509_name::encode(user, groups), self.issuer.key())
+                    .ok_or_else(certificate_error)
             }
             _ => Ok(certificate.pem()),
         }
     }
 }
 
-/// The pin of an authority's certificate.
+/// Computes the pin of a CA certificate.
 ///
 /// # Errors
-/// If it is no PEM certificate.
+/// If the input is not a PEM certificate.
 pub fn pin(certificate_pem: &str) -> Result<AuthorityPin, LinkError> {
     let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
-        .map_err(|why| LinkError::Certificate(format!("the authority's file is no PEM: {why}")))?;
+        .map_err(|why| LinkError::Certificate(format!("the CA certificate is not valid PEM: {why}")))?;
     Ok(blake3::hash(&der).into())
 }
 
-/// The cluster's id, as its authority's certificate says (organization).
+/// Returns the cluster id, which is the organization in the CA certificate.
 ///
 /// # Errors
-/// If it is no authority's certificate.
+/// If the certificate is malformed or has no organization.
 pub fn cluster_of(certificate_pem: &str) -> Result<String, LinkError> {
-    let none = || LinkError::Certificate("the authority's certificate names no cluster".into());
+    let none = || LinkError::Certificate("the CA certificate has no cluster id".into());
     let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(|_| none())?;
     let (_, parsed) = x509_parser::parse_x509_certificate(&der).map_err(|_| none())?;
     let id = parsed.subject().iter_organization().next().and_then(|id| id.as_str().ok());
@@ -263,20 +265,20 @@ fn params(user: &str, groups: &[String], now: Millis, days: u64) -> CertificateP
     let mut params = CertificateParams::default();
     let mut name = rcgen::DistinguishedName::new();
     name.push(DnType::CommonName, user);
-    // A name holds one group here; more are put in afterwards.
+    // rcgen supports one organization per name. `x509_name` adds the other groups later.
     if let Some(group) = groups.first() {
         name.push(DnType::OrganizationName, group.as_str());
     }
     params.distinguished_name = name;
     let day = std::time::Duration::from_secs(24 * 3_600);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    // A day back, for machines whose clocks are behind.
+    // Backdate by one day, for machines whose clocks are behind.
     let today = epoch + std::time::Duration::from_secs(now.0 / 1_000);
     params.not_before = if now.0 / 1_000 > day.as_secs() { today - day } else { epoch };
     params.not_after = today + day * u32::try_from(days).unwrap_or(u32::MAX);
     params
 }
 
-fn broken(why: rcgen::Error) -> LinkError {
+fn certificate_error(why: rcgen::Error) -> LinkError {
     LinkError::Certificate(why.to_string())
 }

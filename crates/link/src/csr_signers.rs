@@ -1,5 +1,5 @@
-//! Certificates for who asks with a request of their own (PKCS #10), as Kubernetes' signers give them: what each signer demands of a
-//! request, and the certificate. Whether a request is approved is decided elsewhere; it keeps nothing and asks no clock.
+//! Kubernetes' built-in signers for CertificateSigningRequests (PKCS #10): each signer's requirements, and the signing.
+//! Approval is decided elsewhere.
 use crate::authority::Authority;
 use crate::error::LinkError;
 use crate::peer::{NODE_GROUP, NODE_PREFIX};
@@ -14,7 +14,7 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer;
 
-/// Whose rules a request is held to: the built-in signers that sign by themselves (certificates.k8s.io).
+/// The built-in signers of certificates.k8s.io that sign automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signer {
     /// `kubernetes.io/kube-apiserver-client`
@@ -25,10 +25,10 @@ pub enum Signer {
     KubeletServing,
 }
 
-/// How long a certificate is good that nobody wants shorter.
-const LIFE: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// Back from now, for machines whose clocks are behind.
-const BACK: Duration = Duration::from_secs(5 * 60);
+/// The default and maximum lifetime of a certificate.
+const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+/// Certificates are backdated by this much, for machines whose clocks are behind.
+const BACKDATE: Duration = Duration::from_secs(5 * 60);
 
 impl Signer {
     #[must_use]
@@ -41,9 +41,9 @@ impl Signer {
         }
     }
 
-    /// Why the signer would not sign a request; `None` if it would.
+    /// Returns the reason why the signer rejects a request, or `None` if it accepts it.
     #[must_use]
-    pub fn objects(self, request: &Wanted, usages: &[&str]) -> Option<String> {
+    pub fn rejection(self, request: &CertificateRequest, usages: &[&str]) -> Option<String> {
         let (purpose, more) = match self {
             Self::Client | Self::KubeletClient => ("client auth", "key encipherment"),
             Self::KubeletServing => ("server auth", "key encipherment"),
@@ -71,20 +71,20 @@ impl Signer {
     }
 }
 
-/// What a request asks for, read.
+/// The parts of a PKCS #10 request that signers check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct CertificateRequest {
     pub name: String,
     pub groups: Vec<String>,
-    /// It names DNS names or addresses.
+    /// The request has DNS or IP alternative names.
     pub hosts: bool,
-    /// It names mail addresses or URIs.
+    /// The request has other alternative names, such as email addresses or URIs.
     pub others: bool,
 }
 
-impl Wanted {
+impl CertificateRequest {
     /// # Errors
-    /// If it is no request in PEM.
+    /// If `pem` is not a certificate request.
     pub fn read(pem: &[u8]) -> Result<Self, LinkError> {
         let bad = |why: String| LinkError::Certificate(format!("the request cannot be read: {why}"));
         let (_, block) = parse_x509_pem(pem).map_err(|why| bad(why.to_string()))?;
@@ -105,10 +105,10 @@ impl Wanted {
 }
 
 impl Authority {
-    /// A certificate (PEM) over a request (PEM) with these usages, good for `seconds` or a year, whichever is shorter.
+    /// Signs a request (PEM) and returns the certificate (PEM), valid for `seconds` but at most one year.
     ///
     /// # Errors
-    /// If the request is none, is not signed by its own key, or holds what no certificate of ours does.
+    /// If the request is malformed, is not signed by its own key, or contains a reserved name.
     pub fn grant(&self, pem: &[u8], usages: &[&str], seconds: Option<u64>, now: Millis) -> Result<String, LinkError> {
         let bad = |why: String| LinkError::Certificate(format!("the request cannot be signed: {why}"));
         let (_, block) = parse_x509_pem(pem).map_err(|why| bad(why.to_string()))?;
@@ -131,11 +131,12 @@ impl Authority {
         params.extended_key_usages = usages.iter().filter_map(|usage| purpose(usage)).collect();
         params.use_authority_key_identifier_extension = true;
         let today = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(now.0);
-        params.not_before = today - BACK;
-        params.not_after = today + seconds.map_or(LIFE, |seconds| Duration::from_secs(seconds).min(LIFE));
+        params.not_before = today - BACKDATE;
+        params.not_after =
+            today + seconds.map_or(LIFETIME_MAX, |seconds| Duration::from_secs(seconds).min(LIFETIME_MAX));
         let plain = params.signed_by(&public, self.issuer()).map_err(|why| bad(why.to_string()))?;
-        // The subject as it was asked for, with all its groups.
-        x509_name::named(plain.der(), asked.subject.as_raw(), self.issuer().key())
+        // Use the requested subject, with all its groups.
+        x509_name::replace_subject(plain.der(), asked.subject.as_raw(), self.issuer().key())
             .ok_or_else(|| bad("its subject cannot be read".to_owned()))
     }
 }
@@ -234,16 +235,16 @@ mod tests {
             ("nothing", Signer::Client, request("bob", "devs", &[]), &["digital signature"], Some("usages")),
         ];
         for (what, signer, pem, usages, want) in table {
-            let wanted = Wanted::read(pem.as_bytes()).expect("a request");
-            let told = signer.objects(&wanted, usages);
-            assert_eq!(told.is_some(), want.is_some(), "{what}: {told:?}");
-            assert!(told.unwrap_or_default().contains(want.unwrap_or_default()), "{what}");
+            let wanted = CertificateRequest::read(pem.as_bytes()).expect("a request");
+            let message = signer.rejection(&wanted, usages);
+            assert_eq!(message.is_some(), want.is_some(), "{what}: {message:?}");
+            assert!(message.unwrap_or_default().contains(want.unwrap_or_default()), "{what}");
         }
     }
 
     #[test]
     fn names_of_members_are_not_signed() {
-        let authority = Authority::found("c", Millis(1_000_000_000_000)).expect("founded");
+        let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let grant = |name: &str, group: &str, hosts: &[&str], usages: &[&str]| {
             authority.grant(request(name, group, hosts).as_bytes(), usages, None, Millis(1_800_000_000_000))
         };
@@ -254,25 +255,25 @@ mod tests {
             ("system:node:n", "system:nodes", &["n", "member.rutter"], &server),
             ("system:node:n", "system:nodes", &["*.rutter"], &server),
         ] {
-            let told = grant(name, group, hosts, usages).expect_err("refused").to_string();
-            assert!(told.contains("reserved for members of the cluster"), "{name} {hosts:?}: {told}");
+            let message = grant(name, group, hosts, usages).expect_err("refused").to_string();
+            assert!(message.contains("reserved for members of the cluster"), "{name} {hosts:?}: {message}");
         }
         assert!(grant("system:node:n", "system:nodes", &["n"], &server).is_ok());
     }
 
-    /// A request of several groups: the subject of a plain one is exchanged.
+    /// Builds a request with several groups by replacing the subject of a plain request.
     fn of_groups(name: &str, groups: &[&str]) -> String {
         let groups: Vec<String> = groups.iter().map(|group| (*group).to_owned()).collect();
-        let authority = Authority::found("c", Millis(1_000_000_000_000)).expect("founded");
+        let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let key = authority.issuer().key();
-        let subject = x509_name::name(name, &groups);
+        let subject = x509_name::encode(name, &groups);
         let plain = CertificateParams::default().serialize_request(key).expect("a request");
-        x509_name::requested(plain.der(), &subject, key).expect("a request")
+        x509_name::replace_request_subject(plain.der(), &subject, key).expect("a request")
     }
 
     #[test]
     fn all_groups_stay() {
-        let authority = Authority::found("c", Millis(1_000_000_000_000)).expect("founded");
+        let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let (usages, now) = (["client auth", "digital signature"], Millis(1_800_000_000_000));
         let read = |pem: &str| {
             let (_, block) = parse_x509_pem(pem.as_bytes()).expect("PEM");
@@ -288,7 +289,7 @@ mod tests {
         let many: Vec<&str> = many.iter().map(String::as_str).collect();
         for groups in [&[][..], &["devs"], &["devs", "ops", "system:masters"], &many] {
             let pem = of_groups("bob", groups);
-            assert_eq!(Wanted::read(pem.as_bytes()).expect("a request").groups, groups);
+            assert_eq!(CertificateRequest::read(pem.as_bytes()).expect("a request").groups, groups);
             let granted = authority.grant(pem.as_bytes(), &usages, None, now).expect("granted");
             assert_eq!(read(&granted), ("bob".to_owned(), groups.iter().map(|group| (*group).to_owned()).collect()));
         }
@@ -300,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_certificate_is_what_was_granted_and_no_more() {
-        let authority = Authority::found("c", Millis(1_000_000_000_000)).expect("founded");
+        let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let pem = request("bob", "devs", &["a.b"]);
         let (usages, now) = (["client auth", "digital signature"], Millis(1_800_000_000_000));
         let certificate = authority.grant(pem.as_bytes(), &usages, Some(3_600), now).expect("granted");

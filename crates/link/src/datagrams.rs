@@ -1,5 +1,5 @@
-//! The port below QUIC: datagrams, which may be lost, doubled and overtaken. A machine's UDP socket is one adapter (`udp`), a pretended
-//! network the other. It knows nothing of what the datagrams mean.
+//! The network below QUIC: real UDP sockets, and the `Datagrams` interface that the simulator implements. Datagrams may
+//! be lost, duplicated and reordered.
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use std::fmt::Debug;
@@ -9,17 +9,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// One end of a network of datagrams.
+/// A datagram socket.
 pub trait Datagrams: Send + Sync + Debug + 'static {
-    /// Where answers are sent to.
+    /// Returns the local address.
     fn address(&self) -> SocketAddr;
-    /// Sends one datagram, without waiting. One that is too large for the network is lost like others.
+    /// Sends one datagram without waiting. An oversized datagram is silently lost.
     fn send(&self, to: SocketAddr, bytes: &[u8]);
-    /// The next datagram that has come: its length, and who sent it.
+    /// Receives one datagram, and returns its length and sender.
     fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<(usize, SocketAddr)>;
 }
 
-/// What quinn takes for a socket.
+/// Adapts `Datagrams` to quinn's socket interface.
 #[derive(Debug)]
 pub(crate) struct Socket(pub(crate) Arc<dyn Datagrams>);
 
@@ -63,12 +63,12 @@ impl UdpPoller for Writable {
     }
 }
 
-/// The machine's UDP socket at `address`.
+/// Binds a UDP socket to `address`.
 pub(crate) fn udp(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     std::net::UdpSocket::bind(address)
 }
 
-/// A UDP socket of the machine at a port that it chooses: one for both families where the machine has IPv6, else one for IPv4.
+/// Binds a UDP socket to an ephemeral port: dual-stack if the machine has IPv6, otherwise IPv4.
 pub(crate) fn any_udp() -> io::Result<std::net::UdpSocket> {
     let both = || {
         let socket = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::DGRAM, Some(socket2::Protocol::UDP))?;

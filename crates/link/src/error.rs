@@ -1,4 +1,4 @@
-//! What the world did to a session, a certificate or a token. Each text is one line and says what to do next.
+//! Errors of sessions, certificates and join tokens. Each message is one line.
 use crate::frame::FrameError;
 use std::fmt;
 
@@ -9,29 +9,29 @@ pub enum LinkError {
         address: String,
         why: String,
     },
-    /// The UDP socket could not be had.
+    /// The UDP socket could not be bound.
     Bind {
         address: String,
         why: String,
     },
-    /// Another process listens there.
-    Taken {
+    /// Another process uses the address.
+    AddressInUse {
         address: String,
     },
-    /// Nobody answered there, or not with our protocol.
+    /// The peer did not answer, or does not speak this protocol.
     Unreachable {
         address: String,
         why: String,
     },
-    /// The peer is not who it must be: its certificate is of another cluster, expired, or absent.
-    Stranger(String),
-    /// A certificate or key of ours cannot be used.
+    /// The peer's certificate is from another cluster, expired, missing, or for the wrong role.
+    ForeignCluster(String),
+    /// A local certificate or key cannot be used.
     Certificate(String),
     /// A join token that cannot be used.
     Token(String),
-    /// The cluster did not let us in; the text is the member's own.
+    /// A member rejected the join request with this message.
     Refused(String),
-    /// The session has ended; the text is the peer's reason, or what happened to the network.
+    /// The session has ended, with the peer's reason or the network error.
     Closed(String),
     Frame(FrameError),
 }
@@ -39,23 +39,26 @@ pub enum LinkError {
 impl fmt::Display for LinkError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Address { address, why } => write!(f, "`{address}` is no address to connect to (host:port): {why}"),
+            Self::Address { address, why } => write!(f, "`{address}` is not a usable address (host:port): {why}"),
             Self::Bind { address, why } => {
                 write!(
                     f,
                     "cannot listen on UDP {address}: {why}; choose an address of this machine, and a port that you may use"
                 )
             }
-            Self::Taken { address } => {
+            Self::AddressInUse { address } => {
                 write!(
                     f,
-                    "cannot listen on UDP {address}: it is in use; stop what listens there or choose another port"
+                    "cannot listen on UDP {address}: it is in use; stop the process that uses it or choose another port"
                 )
             }
             Self::Unreachable { address, why } => {
-                write!(f, "{address} does not answer: {why}; check that a member runs there and that UDP may pass")
+                write!(
+                    f,
+                    "{address} does not answer: {why}; check that a member runs there and that no firewall blocks UDP"
+                )
             }
-            Self::Stranger(why) => write!(f, "the peer is not of this cluster: {why}"),
+            Self::ForeignCluster(why) => write!(f, "the peer's certificate is not valid for this cluster: {why}"),
             Self::Certificate(why) => write!(f, "the certificate cannot be used: {why}; join again with a new token"),
             Self::Token(why) => write!(f, "the join token cannot be used: {why}"),
             Self::Refused(why) => f.write_str(why),

@@ -1,12 +1,12 @@
-//! TLS with a server whoever it is: where the server is known by its address and nothing secret is sent, or where the user asked
-//! for it. What is signed is checked; who signed is not. Never between our own machines.
+//! TLS without server verification, for connections that carry no secrets or where the user turned verification off.
+//! Handshake signatures are still checked. Sessions between members and nodes never use this.
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
 
-/// Believes any server.
+/// Accepts every server certificate.
 #[derive(Debug)]
 pub struct NoServerVerification(CryptoProvider);
 

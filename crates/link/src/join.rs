@@ -1,6 +1,7 @@
-//! Entering a cluster with a token: the key is made by the machine that joins, the member signs its public half. What is asked and answered
-//! goes over a session that shows no certificate; the token proves us to the cluster, its pin proves the cluster to us. The authority's key
-//! is not part of it: a new member gets it when the cluster has taken it in.
+//! The client side of joining a cluster with a token. The machine generates a key, and a member signs the public key.
+//!
+//! The session has no client certificate: the token authenticates the machine, and the token's pin authenticates the
+//! cluster. A new member gets the CA key later, after the cluster has added it.
 use crate::authority::{Identity, Key, pin};
 use crate::error::LinkError;
 use crate::limits::CONNECT_MAX;
@@ -9,13 +10,13 @@ use crate::session::Session;
 use crate::token::{Role, Token};
 use serde::{Deserialize, Serialize};
 
-/// What a joining machine asks: the only request that is heard without a certificate.
+/// The only request that a member accepts without a client certificate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Request {
-    /// As printed.
+pub struct JoinRequest {
+    /// The join token in its text form.
     pub token: String,
-    /// The name it wants to have.
+    /// The name of the new node or member.
     pub name: String,
     /// PEM.
     pub public_key: String,
@@ -23,29 +24,29 @@ pub struct Request {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Answer {
+pub enum JoinResponse {
     #[serde(rename_all = "camelCase")]
     Welcome {
-        /// The number that the new member is to have.
+        /// The id assigned to a new member.
         member_id: Option<u64>,
         cluster: String,
-        /// PEM: the certificate asked for, and the authority's.
+        /// The new certificate, followed by the CA certificate, both in PEM.
         certificate: String,
         authority: String,
-        /// The new member's secret for resets (`reset::ResetSecret`).
+        /// The new member's `stateless_reset::ResetSecret`.
         #[serde(default)]
         reset_secret: Option<String>,
         /// Link addresses of all members (`host:port`).
         members: Vec<String>,
-        /// The number of the member whose place the new one takes.
+        /// The id of the member that the new one replaces.
         #[serde(default)]
         replaces: Option<u64>,
     },
-    /// One line.
+    /// The reason is one line.
     Refused { why: String },
 }
 
-/// What has been gained.
+/// The result of a successful join.
 #[derive(Clone, Debug)]
 pub struct Joined {
     pub cluster: String,
@@ -56,15 +57,15 @@ pub struct Joined {
     pub member_id: Option<u64>,
     /// Link addresses of all members.
     pub members: Vec<String>,
-    /// The number of the member whose place is taken.
+    /// The id of the replaced member.
     pub replaces: Option<u64>,
 }
 
-/// Asks the members at `addresses`, one after another, to let us in as `name`. A token lets in one key: whoever got no answer may ask again
-/// with the same.
+/// Tries the members at `addresses` in order, to join as `name`. A token admits one key, so a caller that got no answer
+/// can retry with the same key.
 ///
 /// # Errors
-/// If the token is bad (it is not tried elsewhere then), or no address answers.
+/// If a member rejects the token (no further member is tried), or no address answers.
 pub async fn join(addresses: &[String], token: &Token, role: Role, name: &str, key: &Key) -> Result<Joined, LinkError> {
     crate::peer::check_name(name)?;
     if token.role != role {
@@ -78,7 +79,7 @@ pub async fn join(addresses: &[String], token: &Token, role: Role, name: &str, k
     for address in addresses {
         match endpoint.connect(address).await {
             Ok(session) => {
-                let joined = ask(&session, token, name, key).await;
+                let joined = request_join(&session, token, name, key).await;
                 session.close("joined");
                 match joined {
                     Err(LinkError::Closed(why)) => last = LinkError::Closed(why),
@@ -91,18 +92,18 @@ pub async fn join(addresses: &[String], token: &Token, role: Role, name: &str, k
     Err(last)
 }
 
-/// Asks over a session that shows no certificate.
-async fn ask(session: &Session, token: &Token, name: &str, key: &Key) -> Result<Joined, LinkError> {
-    let garbage = |why: serde_json::Error| LinkError::Frame(crate::frame::FrameError::Garbage(why.to_string()));
-    let request = Request { token: token.to_string(), name: name.to_owned(), public_key: key.public_pem.clone() };
+/// Sends the join request and verifies the returned CA against the pin.
+async fn request_join(session: &Session, token: &Token, name: &str, key: &Key) -> Result<Joined, LinkError> {
+    let garbage = |why: serde_json::Error| LinkError::Frame(crate::frame::FrameError::Malformed(why.to_string()));
+    let request = JoinRequest { token: token.to_string(), name: name.to_owned(), public_key: key.public_pem.clone() };
     let request = serde_json::to_vec(&request).map_err(garbage)?;
     let late = || LinkError::Closed("the member gave no answer in time".into());
     let answer = rt::timeout(CONNECT_MAX * 2, session.call(&request)).await.ok_or_else(late)??;
     match serde_json::from_slice(&answer).map_err(garbage)? {
-        Answer::Refused { why } => Err(LinkError::Refused(why)),
-        Answer::Welcome { member_id, cluster, certificate, authority, reset_secret, members, replaces } => {
+        JoinResponse::Refused { why } => Err(LinkError::Refused(why)),
+        JoinResponse::Welcome { member_id, cluster, certificate, authority, reset_secret, members, replaces } => {
             if pin(&authority)? != token.pin {
-                return Err(LinkError::Stranger("its authority is not the one that the token names".into()));
+                return Err(LinkError::ForeignCluster("its CA does not match the join token".into()));
             }
             let key_pem = key.private_pem.clone();
             let identity = Identity { authority_pem: authority, certificate_pem: certificate, key_pem };

@@ -1,5 +1,6 @@
-//! Carries bytes between our own machines: QUIC sessions between members, and from nodes. It knows who the peer is, by
-//! certificate, and nothing of what the bytes mean beyond `message`. The only user of quinn.
+//! QUIC sessions between members, and between nodes and members, with the cluster's CA and join tokens. Peers are
+//! identified by certificate. Only this crate uses quinn.
+mod address_validation;
 pub mod authority;
 pub mod csr_signers;
 pub mod datagrams;
@@ -19,5 +20,4 @@ pub mod sessions;
 pub mod stateless_reset;
 mod tls;
 pub mod token;
-mod validation;
 mod x509_name;

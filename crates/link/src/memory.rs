@@ -1,68 +1,68 @@
-//! Sessions inside one process: what tests and simulations put in the place of QUIC. It knows the peers' names, and no sockets.
+//! In-memory sessions, which replace QUIC in tests and simulations.
 use crate::error::LinkError;
 use crate::limits::STREAM_WINDOW_BYTES;
 use crate::peer::Peer;
-use crate::session::{Doing, Reader, Session, SessionTransport, Writer};
+use crate::session::{BoxFuture, Reader, Session, SessionTransport, Writer};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc};
 
-/// Both ends of a session between `left` and `right`: the first is what `left` holds.
+/// Returns both ends of a session between `left` and `right`, in that order.
 #[must_use]
 pub fn pair(left: Peer, right: Peer) -> (Session, Session) {
-    let end = Arc::new(End::default());
+    let end = Arc::new(CloseState::default());
     let (to_right, from_left) = mpsc::unbounded_channel();
     let (to_left, from_right) = mpsc::unbounded_channel();
-    let wire = |send, receive| Arc::new(Ends { send, receive: AsyncMutex::new(receive), end: end.clone() });
+    let wire = |send, receive| Arc::new(MemoryTransport { send, receive: AsyncMutex::new(receive), end: end.clone() });
     let (held_by_left, held_by_right) = (wire(to_right, from_right), wire(to_left, from_left));
     (Session::new(right, "memory", held_by_left), Session::new(left, "memory", held_by_right))
 }
 
 type Halves = (Writer, Reader);
 
-struct Ends {
+struct MemoryTransport {
     send: mpsc::UnboundedSender<Halves>,
     receive: AsyncMutex<mpsc::UnboundedReceiver<Halves>>,
-    end: Arc<End>,
+    end: Arc<CloseState>,
 }
 
-/// The end of the session, seen by both sides.
+/// The close reason, shared by both ends.
 #[derive(Default)]
-struct End {
+struct CloseState {
     why: Mutex<Option<String>>,
-    came: Notify,
+    notify: Notify,
 }
 
-impl End {
+impl CloseState {
     fn why(&self) -> Option<LinkError> {
         self.why.lock().unwrap_or_else(PoisonError::into_inner).clone().map(LinkError::Closed)
     }
 
     fn set(&self, why: &str) {
         self.why.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(|| why.to_owned());
-        self.came.notify_waiters();
+        self.notify.notify_waiters();
     }
 
     async fn wait(&self) -> LinkError {
         loop {
-            let mut came = std::pin::pin!(self.came.notified());
-            // Registered before looking, so that no notice falls between.
-            came.as_mut().enable();
+            let mut notify = std::pin::pin!(self.notify.notified());
+            // Register before checking, so that no notification is missed.
+            notify.as_mut().enable();
             if let Some(why) = self.why() {
                 return why;
             }
-            came.await;
+            notify.await;
         }
     }
 }
 
-impl Drop for Ends {
+impl Drop for MemoryTransport {
     fn drop(&mut self) {
-        self.end.set("the peer is gone");
+        self.end.set("the peer disconnected");
     }
 }
 
-impl SessionTransport for Ends {
-    fn open(&self) -> Doing<'_, Result<Halves, LinkError>> {
+impl SessionTransport for MemoryTransport {
+    fn open(&self) -> BoxFuture<'_, Result<Halves, LinkError>> {
         Box::pin(async move {
             if let Some(why) = self.end.why() {
                 return Err(why);
@@ -70,13 +70,13 @@ impl SessionTransport for Ends {
             let (ours, theirs) = tokio::io::duplex(STREAM_WINDOW_BYTES as usize);
             let (our_reader, our_writer) = tokio::io::split(ours);
             let (their_reader, their_writer) = tokio::io::split(theirs);
-            let gone = |_| LinkError::Closed("the peer is gone".into());
+            let gone = |_| LinkError::Closed("the peer disconnected".into());
             self.send.send((Box::new(their_writer), Box::new(their_reader))).map_err(gone)?;
             Ok((Box::new(our_writer) as Writer, Box::new(our_reader) as Reader))
         })
     }
 
-    fn accept(&self) -> Doing<'_, Result<Halves, LinkError>> {
+    fn accept(&self) -> BoxFuture<'_, Result<Halves, LinkError>> {
         Box::pin(async move {
             let mut receive = self.receive.lock().await;
             let mut next = std::pin::pin!(receive.recv());
@@ -85,14 +85,14 @@ impl SessionTransport for Ends {
                 if let std::task::Poll::Ready(why) = end.as_mut().poll(context) {
                     return std::task::Poll::Ready(Err(why));
                 }
-                let gone = || LinkError::Closed("the peer is gone".into());
+                let gone = || LinkError::Closed("the peer disconnected".into());
                 next.as_mut().poll(context).map(|halves| halves.ok_or_else(gone))
             })
             .await
         })
     }
 
-    fn closed(&self) -> Doing<'_, LinkError> {
+    fn closed(&self) -> BoxFuture<'_, LinkError> {
         Box::pin(self.end.wait())
     }
 

@@ -1,5 +1,5 @@
-//! What is said over link: the words between node and member, and the heads of streams. Shapes only; no sockets.
-//! A frame is a length (u32, big endian), then JSON of one of these; an object's own bytes go as they are.
+//! The messages between a node and a member, and the headers of streams. Each message is one frame of JSON; objects are
+//! embedded unchanged.
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -7,36 +7,36 @@ use serde_json::value::RawValue;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum FromNode {
-    /// Opens the session. `seen` is the last revision the node has folded; 0 on a first start.
+    /// Opens the session. `seen` is the last revision that the node has applied; 0 on a first start.
     Hello { node: String, seen: u64, version: String },
-    /// The node's own object, to be created or brought up to date (metadata, spec of a new one, status).
+    /// Creates or updates the Node object: metadata, status, and the spec of a new Node.
     Register { object: Box<RawValue> },
     /// The status of an object as the node observes it: `status` replaces the status of the live object if its uid matches.
     /// Answered by `Reported` with the same `id`.
     Status { id: u64, resource: String, namespace: String, name: String, uid: String, status: Box<RawValue> },
-    /// The pod's containers are gone: take the object away (only one whose deletion has begun).
+    /// The pod's containers were removed, so the terminating pod can be deleted.
     Removed { id: u64, namespace: String, name: String, uid: String },
     /// A Kubernetes Event to be recorded.
     Event { object: Box<RawValue> },
-    /// Asks for a service account token for a volume of a pod that runs on the node, bound to the pod. Empty audience: the API's own.
-    /// Answered by `Token` with the same `id`.
+    /// Requests a service account token bound to a pod on this node, for a volume. An empty audience means the API
+    /// server. Answered by `Token` with the same `id`.
     Token { id: u64, namespace: String, pod: String, uid: String, audience: String, seconds: u64 },
-    /// Keeps the session alive and measures it.
+    /// Keeps the session alive and measures the round trip.
     Ping { sent: u64 },
 }
 
-/// What a node asks about its certificate, on a stream of its own. Answered by `CertificateAnswer`.
+/// A node's request to check or renew its certificate, on a separate stream.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct AskCertificate {
-    /// The public half (PEM) of a new key, if the certificate is to be renewed.
+pub struct RenewalRequest {
+    /// A new public key (PEM), to request renewal.
     pub public_key: Option<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum CertificateAnswer {
-    /// The one that the node has is good: no other was asked for.
+pub enum RenewalResponse {
+    /// The current certificate is accepted, and no renewal was requested.
     Current,
     /// PEM.
     Renewed { certificate: String },
@@ -50,38 +50,39 @@ pub enum CertificateAnswer {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum ToNode {
-    /// The session stands; what changed after `seen` follows. `full`: everything follows, what is not named is gone.
+    /// The session is established, and the changes after `seen` follow. With `full`, all objects follow, and the node
+    /// drops any others.
     Welcome {
         member: String,
         full: bool,
         cluster_domain: String,
     },
-    /// This member does not lead; try these addresses first.
+    /// This member is not the leader. The node should try `leader` first.
     Elsewhere {
         leader: Option<String>,
     },
-    /// An object that concerns this node, whole.
+    /// The full state of an object that this node needs.
     Set {
         resource: String,
         object: Box<RawValue>,
     },
-    /// It no longer concerns this node, or is gone.
+    /// The object was deleted, or this node no longer needs it.
     Gone {
         resource: String,
         namespace: String,
         name: String,
     },
-    /// Everything up to `revision` has been said.
+    /// All changes up to `revision` have been sent.
     Through {
         revision: u64,
     },
-    /// What came of a `Status` or `Removed`. `error` is empty when it was written.
+    /// The result of a `Status` or `Removed`. `error` is empty on success.
     Reported {
         id: u64,
         revision: u64,
         error: String,
     },
-    /// The token that was asked for, and its end (milliseconds since the epoch), or why there is none.
+    /// The requested token and its expiry (milliseconds since the epoch), or an error.
     Token {
         id: u64,
         token: String,
@@ -93,7 +94,7 @@ pub enum ToNode {
     },
 }
 
-/// The head of a stream that a member opens to a node. What follows depends on it.
+/// The first frame of a stream that a member opens to a node. It selects the protocol of the stream.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum NodeStream {

@@ -1,4 +1,4 @@
-//! What quinn runs on: tasks, timers and the clock of `rt`, the machine's sockets. It knows nothing of sessions.
+//! Runs quinn on the tasks, timers and clock of `rt`.
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use std::future::Future;
 use std::pin::Pin;
@@ -7,12 +7,12 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 #[derive(Debug)]
-pub(crate) struct Rt;
+pub(crate) struct QuinnRuntime;
 
 #[derive(Debug)]
 struct Timer(rt::Sleep);
 
-impl Runtime for Rt {
+impl Runtime for QuinnRuntime {
     fn new_timer(&self, when: Instant) -> Pin<Box<dyn AsyncTimer>> {
         Box::pin(Timer(rt::sleep_until(rt::from_std(when))))
     }

@@ -1,4 +1,4 @@
-//! When certificates are renewed. Pure: the time is handed in.
+//! Decides when a certificate must be renewed. The caller provides the time.
 use crate::limits::{NODE_DAYS, NODE_RENEWAL_DAYS};
 use crate::peer::is_new_node;
 use api::revision::Millis;
@@ -7,7 +7,7 @@ use rustls_pki_types::pem::PemObject;
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
-/// Until when a certificate (PEM) holds; `None` if it is none.
+/// Returns the expiry of a certificate (PEM), or `None` if it is malformed.
 #[must_use]
 pub fn expires(certificate_pem: &str) -> Option<Millis> {
     let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).ok()?;
@@ -15,8 +15,8 @@ pub fn expires(certificate_pem: &str) -> Option<Millis> {
     Some(Millis(u64::try_from(parsed.validity().not_after.timestamp()).ok()?.saturating_mul(1_000)))
 }
 
-/// Whether a node is to ask for another certificate (PEM): it ends soon, is the one that came with the token, or holds for longer than nodes'
-/// certificates do, as those of earlier versions.
+/// Whether a node should renew its certificate (PEM): it expires soon, came with the join token, or has the longer
+/// lifetime that earlier versions issued.
 #[must_use]
 pub fn node_is_due(certificate_pem: &str, now: Millis) -> bool {
     let new = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).is_ok_and(|der| is_new_node(&der));
@@ -32,7 +32,7 @@ mod tests {
     #[test]
     fn a_nodes_certificate_is_renewed_in_time() {
         let now = Millis(1_800_000_000_000);
-        let authority = Authority::found("c", now).expect("founds");
+        let authority = Authority::generate("c", now).expect("founds");
         let issue = |holder: CertificateSubject| authority.issue(&holder, now).expect("issues").certificate_pem;
         let (name, days) = ("n1".to_owned(), |days: u64| Millis(now.0 + days * DAY_MS));
         let own = issue(CertificateSubject::Node { name: name.clone() });
@@ -42,7 +42,7 @@ mod tests {
         assert!(node_is_due(&issue(CertificateSubject::NewNode { name: name.clone() }), now));
         assert!(
             node_is_due(&issue(CertificateSubject::Member { name }), now),
-            "it holds for years, as nodes' once did"
+            "a certificate that is valid for years is renewed"
         );
     }
 }

@@ -1,7 +1,7 @@
-//! A session with one peer: streams both ways, frames on them, calls. It knows who the peer is. What carries it (QUIC, or memory
-//! in tests and simulations) stands behind the port `Wire`.
+//! A session with an identified peer: bidirectional streams, frames and calls. `SessionTransport` is implemented by
+//! QUIC, and in memory for tests and simulations.
 use crate::error::LinkError;
-use crate::frame::{FrameError, Frames, HEAD_BYTES, head};
+use crate::frame::{FrameBuffer, FrameError, HEAD_BYTES, head};
 use crate::limits::{FRAME_BYTES_MAX, JOIN_FRAME_BYTES_MAX};
 use crate::peer::Peer;
 use bytes::{Buf, Bytes};
@@ -15,17 +15,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 pub type Reader = Box<dyn AsyncRead + Send + Sync + Unpin>;
 pub type Writer = Box<dyn AsyncWrite + Send + Sync + Unpin>;
-pub type Doing<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// What carries a session.
+/// The connection below a session.
 pub trait SessionTransport: Send + Sync {
-    /// Opens a stream; waits while the peer allows no more.
-    fn open(&self) -> Doing<'_, Result<(Writer, Reader), LinkError>>;
+    /// Opens a stream. Waits while the peer's stream limit is reached.
+    fn open(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>>;
     /// The next stream that the peer opened.
-    fn accept(&self) -> Doing<'_, Result<(Writer, Reader), LinkError>>;
-    /// Waits for the end of the session; gives its reason.
-    fn closed(&self) -> Doing<'_, LinkError>;
-    /// Ends it, with a reason that the peer is told.
+    fn accept(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>>;
+    /// Waits until the session ends, and returns the reason.
+    fn closed(&self) -> BoxFuture<'_, LinkError>;
+    /// Closes the session and sends the reason to the peer.
     fn close(&self, why: &str);
 }
 
@@ -45,33 +45,33 @@ impl Session {
         Self { peer, remote: remote.into(), may_register: true, wire }
     }
 
-    /// The same with a node whose certificate does not let it make its Node object.
+    /// Marks the peer's certificate as not allowed to create a Node object.
     #[must_use]
-    pub fn known(self) -> Self {
+    pub fn without_registration(self) -> Self {
         Self { may_register: false, ..self }
     }
 
-    /// Whether the node at the other end may make its Node object.
+    /// Whether the peer may create its Node object.
     #[must_use]
     pub fn may_register(&self) -> bool {
         self.may_register
     }
 
-    /// Who is at the other end.
+    /// Returns the peer's identity.
     #[must_use]
     pub fn peer(&self) -> &Peer {
         &self.peer
     }
 
-    /// Where it is, for people to read.
+    /// Returns the peer's address, for logs and messages.
     #[must_use]
     pub fn remote(&self) -> &str {
         &self.remote
     }
 
     fn stream(&self, (writer, reader): (Writer, Reader)) -> (Sender, Receiver) {
-        let max = if self.peer == Peer::Nobody { JOIN_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX };
-        (Sender { writer }, Receiver { reader, frames: Frames::default(), max })
+        let max = if self.peer == Peer::Anonymous { JOIN_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX };
+        (Sender { writer }, Receiver { reader, frames: FrameBuffer::default(), max })
     }
 
     /// Opens a stream. The peer learns of it with the first bytes.
@@ -90,25 +90,25 @@ impl Session {
         Ok(self.stream(self.wire.accept().await?))
     }
 
-    /// One frame there, one frame back, on a stream of their own. It has no time limit: wrap it in `rt::timeout`.
+    /// Sends one frame on a new stream and returns the response frame. There is no time limit: use `rt::timeout`.
     ///
     /// # Errors
-    /// If the session ends or the peer gives no answer.
+    /// If the session ends or the peer does not respond.
     pub async fn call(&self, request: &[u8]) -> Result<Bytes, LinkError> {
         let (mut sender, mut receiver) = self.open().await?;
-        // The answer may be longer than what a stranger may send: it was asked for.
+        // The smaller limit for anonymous peers does not apply to a response.
         receiver.max = FRAME_BYTES_MAX;
         sender.frame(request).await?;
         sender.finish().await?;
         receiver.frame().await?.ok_or_else(|| LinkError::Closed("the peer gave no answer".into()))
     }
 
-    /// Waits for the end of the session; gives its reason.
+    /// Waits until the session ends, and returns the reason.
     pub async fn closed(&self) -> LinkError {
         self.wire.closed().await
     }
 
-    /// Ends the session, with a reason that the peer is told.
+    /// Closes the session and sends the reason to the peer.
     pub fn close(&self, why: &str) {
         self.wire.close(why);
     }
@@ -120,7 +120,7 @@ impl std::fmt::Debug for Session {
     }
 }
 
-/// The half of a stream that is written. Dropping it ends the stream. As `AsyncWrite` it writes raw bytes.
+/// The sending half of a stream. Dropping it ends the stream. `AsyncWrite` writes bytes without framing.
 pub struct Sender {
     writer: Writer,
 }
@@ -136,12 +136,12 @@ impl Sender {
             let mut both = [0; HEAD_BYTES + SMALL_BYTES];
             both[..HEAD_BYTES].copy_from_slice(&head);
             both[HEAD_BYTES..HEAD_BYTES + body.len()].copy_from_slice(body);
-            self.writer.write_all(&both[..HEAD_BYTES + body.len()]).await.map_err(ended)?;
+            self.writer.write_all(&both[..HEAD_BYTES + body.len()]).await.map_err(closed_error)?;
         } else {
-            self.writer.write_all(&head).await.map_err(ended)?;
-            self.writer.write_all(body).await.map_err(ended)?;
+            self.writer.write_all(&head).await.map_err(closed_error)?;
+            self.writer.write_all(body).await.map_err(closed_error)?;
         }
-        self.writer.flush().await.map_err(ended)
+        self.writer.flush().await.map_err(closed_error)
     }
 
     /// Sends several frames in one write.
@@ -154,8 +154,8 @@ impl Sender {
             bytes.extend_from_slice(&head(body.len(), FRAME_BYTES_MAX)?);
             bytes.extend_from_slice(body);
         }
-        self.writer.write_all(&bytes).await.map_err(ended)?;
-        self.writer.flush().await.map_err(ended)
+        self.writer.write_all(&bytes).await.map_err(closed_error)?;
+        self.writer.flush().await.map_err(closed_error)
     }
 
     /// Sends one frame of JSON.
@@ -163,7 +163,7 @@ impl Sender {
     /// # Errors
     /// As `frame`.
     pub async fn json(&mut self, body: &impl Serialize) -> Result<(), LinkError> {
-        let text = serde_json::to_vec(body).map_err(|why| FrameError::Garbage(why.to_string()))?;
+        let text = serde_json::to_vec(body).map_err(|why| FrameError::Malformed(why.to_string()))?;
         self.frame(&text).await
     }
 
@@ -172,31 +172,31 @@ impl Sender {
     /// # Errors
     /// If the session has ended.
     pub async fn finish(&mut self) -> Result<(), LinkError> {
-        self.writer.shutdown().await.map_err(ended)
+        self.writer.shutdown().await.map_err(closed_error)
     }
 }
 
-/// Frames up to this size go out in one write, head and all.
+/// Up to this body size, header and body are sent in one write.
 const SMALL_BYTES: usize = 1_024;
 
-/// The half of a stream that is read. As `AsyncRead` it reads raw bytes, from behind the last frame on.
+/// The receiving half of a stream. `AsyncRead` reads the bytes after the last frame, without framing.
 pub struct Receiver {
     reader: Reader,
-    frames: Frames,
+    frames: FrameBuffer,
     max: usize,
 }
 
 impl Receiver {
-    /// The next frame; `None` at the end of the stream. It may be dropped half way and called again: no byte is lost.
+    /// Returns the next frame, or `None` at the end of the stream. This is cancel-safe.
     ///
     /// # Errors
-    /// If a frame is too long or cut, or the session has ended.
+    /// If a frame is too long or truncated, or the session has ended.
     pub async fn frame(&mut self) -> Result<Option<Bytes>, LinkError> {
         loop {
             if let Some(body) = self.frames.next(self.max)? {
                 return Ok(Some(body));
             }
-            if self.reader.read_buf(self.frames.room()).await.map_err(ended)? == 0 {
+            if self.reader.read_buf(self.frames.reserve()).await.map_err(closed_error)? == 0 {
                 self.frames.end()?;
                 return Ok(None);
             }
@@ -209,12 +209,12 @@ impl Receiver {
     /// As `frame`, or if it is not what was expected.
     pub async fn json<T: DeserializeOwned>(&mut self) -> Result<Option<T>, LinkError> {
         let Some(body) = self.frame().await? else { return Ok(None) };
-        let value = serde_json::from_slice(&body).map_err(|why| FrameError::Garbage(why.to_string()))?;
+        let value = serde_json::from_slice(&body).map_err(|why| FrameError::Malformed(why.to_string()))?;
         Ok(Some(value))
     }
 }
 
-fn ended(why: std::io::Error) -> LinkError {
+fn closed_error(why: std::io::Error) -> LinkError {
     LinkError::Closed(why.to_string())
 }
 

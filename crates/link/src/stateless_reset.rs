@@ -1,5 +1,5 @@
-//! How a member that was killed and started again ends the sessions of its life before: with QUIC's stateless reset (RFC 9000,
-//! section 10.3), signed by a secret that outlives the process. Without it the others send into the void until the idle limit.
+//! QUIC stateless reset (RFC 9000, section 10.3), with a secret that survives restarts. A restarted member uses it to
+//! end its old sessions at once; otherwise peers would wait for the idle timeout.
 use quinn::crypto::{CryptoError, HmacKey};
 use quinn::{ConnectionId, ConnectionIdGenerator, EndpointConfig};
 use std::sync::Arc;
@@ -8,27 +8,27 @@ use std::time::Duration;
 /// Bytes of a signature; QUIC takes the first sixteen.
 const SIGNATURE_BYTES: usize = 32;
 
-/// A member's secret for resets: the same at every start, and nobody else's.
+/// A member's reset secret. It is unique to the member and the same after every restart.
 #[derive(Clone, Copy)]
 pub struct ResetSecret(pub(crate) [u8; SIGNATURE_BYTES]);
 
 impl ResetSecret {
-    /// As it is sent and kept: hexadecimal.
+    /// Returns the hexadecimal form, which is sent and stored.
     #[must_use]
     pub fn text(&self) -> String {
         blake3::Hash::from_bytes(self.0).to_hex().to_string()
     }
 
-    /// `None` if `text` is no secret.
+    /// Parses the hexadecimal form.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         blake3::Hash::from_hex(text).ok().map(|bytes| Self(*bytes.as_bytes()))
     }
 }
 
-struct Signer([u8; SIGNATURE_BYTES]);
+struct ResetKey([u8; SIGNATURE_BYTES]);
 
-impl HmacKey for Signer {
+impl HmacKey for ResetKey {
     fn sign(&self, data: &[u8], out: &mut [u8]) {
         let signature = blake3::keyed_hash(&self.0, data);
         let length = out.len().min(SIGNATURE_BYTES);
@@ -46,28 +46,28 @@ impl HmacKey for Signer {
     }
 }
 
-/// The settings of an endpoint whose connection ids and resets outlive it.
+/// Returns an endpoint configuration that can reset connections from before a restart.
 pub(crate) fn endpoint(secret: ResetSecret) -> EndpointConfig {
-    let mut config = EndpointConfig::new(Arc::new(Signer(secret.0)));
-    config.cid_generator(|| Box::new(Ids));
+    let mut config = EndpointConfig::new(Arc::new(ResetKey(secret.0)));
+    config.cid_generator(|| Box::new(RandomConnectionIds));
     config
 }
 
-/// Connection ids that say nothing. quinn's own are checked against a key of the process, and one of a life before would be
-/// dropped without a word.
-struct Ids;
+/// Generates purely random connection ids. quinn's default ids are checked with a per-process key, so packets from
+/// before a restart would be dropped without a reset.
+struct RandomConnectionIds;
 
 /// Bytes of a connection id.
 const ID_BYTES: usize = 8;
 
-/// What a dialler calls the session until the other side has named it: unpredictable (RFC 9000, section 7.2).
-pub(crate) fn first_id() -> ConnectionId {
+/// Returns a client's initial destination connection id, which must be unpredictable (RFC 9000, section 7.2).
+pub(crate) fn initial_connection_id() -> ConnectionId {
     let mut id = [0; 2 * ID_BYTES];
     id.chunks_exact_mut(ID_BYTES).for_each(|half| half.copy_from_slice(&rt::random().to_le_bytes()));
     ConnectionId::new(&id)
 }
 
-impl ConnectionIdGenerator for Ids {
+impl ConnectionIdGenerator for RandomConnectionIds {
     fn generate_cid(&mut self) -> ConnectionId {
         ConnectionId::new(&rt::random().to_le_bytes())
     }

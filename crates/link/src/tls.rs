@@ -1,4 +1,5 @@
-//! TLS 1.3 for link: who must show which certificate, and how a joining machine knows the cluster by its token's pin.
+//! The TLS 1.3 configurations of link: mutual authentication for members and nodes, and CA pinning for a joining
+//! machine.
 use crate::authority::{AuthorityPin, Identity};
 use crate::error::LinkError;
 use api::reserved_names::MEMBER_SERVER_NAME;
@@ -14,19 +15,19 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The protocol's name in the handshake (ALPN); another version of link gets another.
+/// The ALPN protocol name. A new protocol version needs a new name.
 const PROTOCOL: &[u8] = b"rutter/1";
 
-/// The cryptography of every machine.
+/// The crypto provider used in production.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// The time by which certificates hold.
+/// Checks certificate validity against the wall clock of `rt`.
 #[derive(Debug)]
-struct Wall;
+struct CertificateClock;
 
-impl TimeProvider for Wall {
+impl TimeProvider for CertificateClock {
     fn current_time(&self) -> Option<UnixTime> {
         Some(UnixTime::since_unix_epoch(Duration::from_millis(rt::wall())))
     }
@@ -46,19 +47,19 @@ fn roots(authority: CertificateDer<'static>) -> Result<Arc<RootCertStore>, LinkE
     Ok(Arc::new(roots))
 }
 
-/// Chain and key. The authority's own certificate is sent along: a joining machine compares it with its pin.
+/// Returns chain and key. The chain includes the CA certificate, which a joining machine compares with its pin.
 fn chain(identity: &Identity) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), LinkError> {
     let chain = vec![certificate(&identity.certificate_pem)?, certificate(&identity.authority_pem)?];
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(unusable)?;
     Ok((chain, key))
 }
 
-/// The serving side: a certificate that a peer shows must be of this cluster; one that shows none may only ask to join.
+/// The server side. A client certificate must be from this cluster; a client without one may only join.
 pub(crate) fn server(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<QuicServerConfig, LinkError> {
     let roots = roots(certificate(&identity.authority_pem)?)?;
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).allow_unauthenticated().build();
     let (chain, key) = chain(identity)?;
-    let mut config = rustls::ServerConfig::builder_with_details(provider.clone(), Arc::new(Wall))
+    let mut config = rustls::ServerConfig::builder_with_details(provider.clone(), Arc::new(CertificateClock))
         .with_protocol_versions(&[&TLS13])
         .map_err(unusable)?
         .with_client_cert_verifier(verifier.map_err(unusable)?)
@@ -68,10 +69,10 @@ pub(crate) fn server(identity: &Identity, provider: &Arc<CryptoProvider>) -> Res
     QuicServerConfig::try_from(config).map_err(unusable)
 }
 
-/// The dialling side of a member or node: the server must be a member of this cluster.
+/// The client side of a member or node. The server must be a member of this cluster.
 pub(crate) fn client(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<QuicClientConfig, LinkError> {
     let (chain, key) = chain(identity)?;
-    let mut config = rustls::ClientConfig::builder_with_details(provider.clone(), Arc::new(Wall))
+    let mut config = rustls::ClientConfig::builder_with_details(provider.clone(), Arc::new(CertificateClock))
         .with_protocol_versions(&[&TLS13])
         .map_err(unusable)?
         .with_root_certificates(roots(certificate(&identity.authority_pem)?)?)
@@ -81,10 +82,10 @@ pub(crate) fn client(identity: &Identity, provider: &Arc<CryptoProvider>) -> Res
     QuicClientConfig::try_from(config).map_err(unusable)
 }
 
-/// The dialling side of a machine that has only a token: it shows no certificate, and trusts the authority that the token pins.
+/// The client side of a joining machine. It has no certificate and trusts the CA that its token pins.
 pub(crate) fn joining(pin: AuthorityPin) -> Result<QuicClientConfig, LinkError> {
-    let verifier = Arc::new(Pinned { pin, provider: provider() });
-    let mut config = rustls::ClientConfig::builder_with_details(provider(), Arc::new(Wall))
+    let verifier = Arc::new(PinnedCaVerifier { pin, provider: provider() });
+    let mut config = rustls::ClientConfig::builder_with_details(provider(), Arc::new(CertificateClock))
         .with_protocol_versions(&[&TLS13])
         .map_err(unusable)?
         .dangerous()
@@ -94,19 +95,19 @@ pub(crate) fn joining(pin: AuthorityPin) -> Result<QuicClientConfig, LinkError> 
     QuicClientConfig::try_from(config).map_err(unusable)
 }
 
-/// The name that every member must prove.
+/// The server name in every member's certificate.
 pub(crate) fn member_name() -> &'static str {
     MEMBER_SERVER_NAME
 }
 
-/// Takes for root only the certificate whose hash is the pin, then verifies as always.
+/// Verifies the server normally, with the certificate that matches the pin as the only root.
 #[derive(Debug)]
-struct Pinned {
+struct PinnedCaVerifier {
     pin: AuthorityPin,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Pinned {
+impl ServerCertVerifier for PinnedCaVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

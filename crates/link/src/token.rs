@@ -1,12 +1,15 @@
-//! Join tokens: what a machine must know to enter the cluster, and to know that it enters the right one. Pure: random and time are handed
-//! in. The cluster keeps no secret of a token, only a hash with a key that the members alone know: who writes Secrets makes no token.
+//! Join tokens, which authenticate a new machine and the cluster to each other. The caller provides time and random
+//! numbers.
+//!
+//! The cluster stores only a keyed hash of a token. Only members know the key, so write access to Secrets is not enough
+//! to forge a token.
 use crate::authority::{AuthorityPin, TokenKey};
 use crate::error::LinkError;
 use api::revision::Millis;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-/// What the holder of a token may become.
+/// The role in which a token lets a machine join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Node,
@@ -36,20 +39,20 @@ impl Role {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     pub role: Role,
-    /// Six of a-z and 0-9, as in Kubernetes' bootstrap tokens. Names the token in lists and is no secret.
+    /// Six characters of a-z and 0-9, as in Kubernetes' bootstrap tokens. It identifies the token and is not secret.
     pub id: String,
     secret: [u8; 16],
     pub expires: Millis,
-    /// Of the authority of the cluster that gave the token.
+    /// The pin of the issuing cluster's CA.
     pub pin: AuthorityPin,
 }
 
-/// What the cluster keeps of a token.
+/// The cluster's record of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct StoredToken {
     pub role: Role,
     pub expires: Millis,
-    /// The id of the member whose place the token gives.
+    /// The id of the member that the token's holder replaces.
     pub replaces: Option<u64>,
     /// Keyed BLAKE3 of id, role, expiry, `replaces` and secret, in hexadecimal.
     pub hash: String,
@@ -72,7 +75,7 @@ impl std::fmt::Display for Token {
 impl Token {
     /// A new token from unpredictable bits.
     #[must_use]
-    pub fn make(role: Role, secret: u128, id: u64, expires: Millis, pin: AuthorityPin) -> Self {
+    pub fn new(role: Role, secret: u128, id: u64, expires: Millis, pin: AuthorityPin) -> Self {
         const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
         let digit = |place: u32| char::from(LETTERS[usize::try_from(id / 36u64.pow(place) % 36).unwrap_or(0)]);
         // Whole seconds, as printed.
@@ -80,10 +83,10 @@ impl Token {
         Self { role, id: (0..6).map(digit).collect(), secret: secret.to_be_bytes(), expires, pin }
     }
 
-    /// Reads the printed form.
+    /// Parses the text form.
     ///
     /// # Errors
-    /// One line that says which part is wrong.
+    /// A message that names the malformed part.
     pub fn parse(text: &str) -> Result<Self, LinkError> {
         let bad = |why: &str| LinkError::Token(format!("{why}; copy the whole line that `rutter token` printed"));
         let parts: Vec<&str> = text.trim().split('.').collect();
@@ -92,35 +95,47 @@ impl Token {
         };
         let role = Role::parse(role).ok_or_else(|| bad("its role is neither node nor member"))?;
         if id.len() != 6 || !id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()) {
-            return Err(bad("its id is not six of a-z and 0-9"));
+            return Err(bad("its id is not six characters of a-z and 0-9"));
         }
-        let secret = decode(secret).ok_or_else(|| bad("its secret is cut or changed"))?;
-        let pin = decode(pin).ok_or_else(|| bad("its end is cut or changed"))?;
-        let seconds: u64 = expires.parse().map_err(|_| bad("its expiry is no number"))?;
-        let expires = seconds.checked_mul(1_000).ok_or_else(|| bad("its expiry is no time"))?;
+        let secret = decode(secret).ok_or_else(|| bad("its secret is truncated or altered"))?;
+        let pin = decode(pin).ok_or_else(|| bad("its last part is truncated or altered"))?;
+        let seconds: u64 = expires.parse().map_err(|_| bad("its expiry is not a number"))?;
+        let expires = seconds.checked_mul(1_000).ok_or_else(|| bad("its expiry is out of range"))?;
         Ok(Self { role, id: id.to_owned(), secret, expires: Millis(expires), pin })
     }
 
-    /// What the cluster keeps. `replaces`: the id of the member whose place the token gives.
+    /// Returns the record to store. `replaces` is the id of the member that the token's holder replaces.
     #[must_use]
-    pub fn kept(&self, key: &TokenKey, replaces: Option<u64>) -> Kept {
-        Kept { role: self.role, expires: self.expires, replaces, hash: self.hash(key, replaces).to_hex().to_string() }
+    pub fn to_stored(&self, key: &TokenKey, replaces: Option<u64>) -> StoredToken {
+        StoredToken {
+            role: self.role,
+            expires: self.expires,
+            replaces,
+            hash: self.hash(key, replaces).to_hex().to_string(),
+        }
     }
 
-    /// Whether this is the token that was kept, at `now`. Takes the same time wherever the secret differs.
+    /// Verifies the token against its stored record at `now`. The secret is compared in constant time.
     ///
     /// # Errors
-    /// One line: unknown, expired, or for another role.
-    pub fn check(&self, kept: Option<&Kept>, key: &TokenKey, role: Role, now: Millis) -> Result<(), LinkError> {
+    /// If the token is unknown, expired, or for another role.
+    pub fn check(
+        &self,
+        stored: Option<&StoredToken>,
+        key: &TokenKey,
+        role: Role,
+        now: Millis,
+    ) -> Result<(), LinkError> {
         let bad = |why: String| LinkError::Token(format!("{why}; make a new one with `rutter token`"));
-        // It says so itself: the cluster forgets it then.
+        // Check the token's own expiry first, because the cluster deletes expired records.
         if now >= self.expires {
             return Err(bad(format!("it expired at {}", self.expires.rfc3339())));
         }
-        let known = kept.and_then(|kept| Some((kept, blake3::Hash::from_hex(&kept.hash).ok()?)));
-        let Some((kept, hash)) = known else { return Err(bad(format!("this cluster knows no token {}", self.id))) };
-        // blake3::Hash compares in constant time. The hash covers all that the token gives: what is kept beside it may have been altered.
-        if hash != self.hash(key, kept.replaces) {
+        let known = stored.and_then(|stored| Some((stored, blake3::Hash::from_hex(&stored.hash).ok()?)));
+        let Some((stored, hash)) = known else { return Err(bad(format!("this cluster knows no token {}", self.id))) };
+        // blake3::Hash compares in constant time. The hash covers everything that the token grants, because the record
+        // may have been altered.
+        if hash != self.hash(key, stored.replaces) {
             return Err(bad(format!("this cluster knows no token {}", self.id)));
         }
         if self.role != role {
@@ -135,7 +150,7 @@ impl Token {
         hasher.update(self.role.text().as_bytes());
         hasher.update(&self.expires.0.to_be_bytes());
         hasher.update(&self.secret);
-        // Ids of members begin with 1.
+        // Member ids start at 1.
         hasher.update(&replaces.unwrap_or(0).to_be_bytes());
         hasher.finalize()
     }
@@ -153,14 +168,14 @@ mod tests {
     const KEY: TokenKey = [5; 32];
 
     fn token() -> Token {
-        Token::make(Role::Node, 0x1234_5678_9abc_def0_1122_3344_5566_7788, 987_654_321, Millis(2_000_000_999), [7; 32])
+        Token::new(Role::Node, 0x1234_5678_9abc_def0_1122_3344_5566_7788, 987_654_321, Millis(2_000_000_999), [7; 32])
     }
 
     proptest! {
         #[test]
         fn a_printed_token_reads_back(secret: u128, id: u64, seconds in 0u64..1 << 40, pin: [u8; 32], member: bool) {
             let role = if member { Role::Member } else { Role::Node };
-            let token = Token::make(role, secret, id, Millis(seconds * 1_000), pin);
+            let token = Token::new(role, secret, id, Millis(seconds * 1_000), pin);
             prop_assert_eq!(Token::parse(&token.to_string()), Ok(token));
         }
 
@@ -170,7 +185,7 @@ mod tests {
             let _ = Token::parse(&format!("rutter.{text}"));
         }
 
-        /// Change one character anywhere: it is refused, when read or when checked against what is kept and the right pin.
+        /// A token with one changed character fails parsing, verification or the pin check.
         #[test]
         fn no_character_can_be_changed(at in 0usize..200, to in "[a-zA-Z0-9._-]") {
             let good = token().to_string();
@@ -179,7 +194,7 @@ mod tests {
             bad.replace_range(at..=at, &to);
             prop_assume!(bad != good);
             if let Ok(bad) = Token::parse(&bad) {
-                let refused = bad.check(Some(&token().kept(&KEY, None)), &KEY, Role::Node, Millis(0)).is_err();
+                let refused = bad.check(Some(&token().to_stored(&KEY, None)), &KEY, Role::Node, Millis(0)).is_err();
                 prop_assert!(refused || bad.pin != token().pin || bad == token());
             }
         }
@@ -187,30 +202,30 @@ mod tests {
 
     #[test]
     fn a_token_holds_for_its_role_until_its_time() {
-        let (token, kept) = (token(), token().kept(&KEY, None));
-        assert_eq!(token.check(Some(&kept), &KEY, Role::Node, Millis(1_999_999_999)), Ok(()));
-        let refused = |kept: Option<&Kept>, role, now| match token.check(kept, &KEY, role, Millis(now)) {
+        let (token, stored) = (token(), token().to_stored(&KEY, None));
+        assert_eq!(token.check(Some(&stored), &KEY, Role::Node, Millis(1_999_999_999)), Ok(()));
+        let refused = |stored: Option<&StoredToken>, role, now| match token.check(stored, &KEY, role, Millis(now)) {
             Err(LinkError::Token(why)) => why,
             other => panic!("{other:?}"),
         };
-        assert!(refused(Some(&kept), Role::Node, 2_000_000_000).starts_with("it expired at 1970-01-24T03:33:20Z"));
-        assert!(refused(Some(&kept), Role::Member, 0).starts_with("it is for a node, not for a member"));
+        assert!(refused(Some(&stored), Role::Node, 2_000_000_000).starts_with("it expired at 1970-01-24T03:33:20Z"));
+        assert!(refused(Some(&stored), Role::Member, 0).starts_with("it is for a node, not for a member"));
         assert!(refused(None, Role::Node, 0).starts_with("this cluster knows no token"));
-        // Who writes Secrets can neither make a token, nor let one live longer, nor give it another's place.
+        // Write access to Secrets must not allow forging a token, extending it, or making it replace a member.
         for forged in [
-            Kept { hash: "zz".into(), ..kept.clone() },
-            token.kept(&[0; 32], None),
-            Kept { replaces: Some(3), ..kept.clone() },
+            StoredToken { hash: "zz".into(), ..stored.clone() },
+            token.to_stored(&[0; 32], None),
+            StoredToken { replaces: Some(3), ..stored.clone() },
         ] {
             assert!(refused(Some(&forged), Role::Node, 0).starts_with("this cluster knows no token"));
         }
-        let longer = Kept { expires: Millis(u64::MAX), ..kept };
+        let longer = StoredToken { expires: Millis(u64::MAX), ..stored };
         assert!(refused(Some(&longer), Role::Node, 2_000_000_000).starts_with("it expired"));
     }
 
     #[test]
     fn the_secret_is_not_shown() {
         assert!(!format!("{:?}", token()).contains(&URL_SAFE_NO_PAD.encode(token().secret)));
-        assert!(!token().kept(&KEY, None).hash.contains("123456789abc"));
+        assert!(!token().to_stored(&KEY, None).hash.contains("123456789abc"));
     }
 }

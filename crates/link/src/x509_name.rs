@@ -1,5 +1,5 @@
-//! Names of certificates in full. The library that writes our certificates keeps one value of a kind in a name, and a user may be in
-//! many groups: so the name is put in afterwards, and the certificate signed anew (DER, X.690; RFC 5280). It decides nothing.
+//! X.509 subjects with several groups (DER, X.690; RFC 5280). rcgen supports only one value per attribute, so this
+//! module replaces the subject of a certificate and signs it again.
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{KeyPair, SigningKey as _};
@@ -8,7 +8,7 @@ const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
 const BIT_STRING: u8 = 0x03;
 const UTF8: u8 = 0x0c;
-/// The explicit version, which stands first where it stands at all.
+/// The tag of the optional version, the first field of a certificate.
 const VERSION: u8 = 0xa0;
 /// `commonName` and `organizationName`, as object identifiers.
 const COMMON_NAME: [u8; 5] = [0x06, 3, 0x55, 4, 3];
@@ -23,41 +23,48 @@ struct Element<'a> {
     whole: &'a [u8],
 }
 
-/// A user and their groups as a name.
-pub(crate) fn name(user: &str, groups: &[String]) -> Vec<u8> {
+/// Encodes a user and groups as an X.509 name.
+pub(crate) fn encode(user: &str, groups: &[String]) -> Vec<u8> {
     let part = |kind: [u8; 5], text: &str| {
-        let value = wrapped(UTF8, text.as_bytes());
-        wrapped(SET, &wrapped(SEQUENCE, &[&kind[..], &value].concat()))
+        let value = encode_element(UTF8, text.as_bytes());
+        encode_element(SET, &encode_element(SEQUENCE, &[&kind[..], &value].concat()))
     };
     let groups = groups.iter().flat_map(|group| part(ORGANIZATION, group));
-    wrapped(SEQUENCE, &groups.chain(part(COMMON_NAME, user)).collect::<Vec<u8>>())
+    encode_element(SEQUENCE, &groups.chain(part(COMMON_NAME, user)).collect::<Vec<u8>>())
 }
 
-/// The certificate (DER) with another subject (DER), signed anew, as PEM. `None`: it is no certificate, or the key does not sign.
-pub(crate) fn named(certificate: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
+/// Replaces the subject of a certificate (both DER), signs it again and returns PEM. Returns `None` if parsing or
+/// signing fails.
+pub(crate) fn replace_subject(certificate: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
     // Version, serial number, algorithm, issuer, validity, subject.
     let place = |fields: &[Element<'_>]| if fields.first().is_some_and(|first| first.tag == VERSION) { 5 } else { 4 };
-    Some(pem("CERTIFICATE", &signed(certificate, place, subject, key)?))
+    Some(pem("CERTIFICATE", &replace_and_sign(certificate, place, subject, key)?))
 }
 
-/// The same of a request.
+/// Replaces the subject of a certificate request.
 #[cfg(test)]
-pub(crate) fn requested(request: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
-    Some(pem("CERTIFICATE REQUEST", &signed(request, |_| 1, subject, key)?))
+pub(crate) fn replace_request_subject(request: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
+    Some(pem("CERTIFICATE REQUEST", &replace_and_sign(request, |_| 1, subject, key)?))
 }
 
-/// What is signed in X.509: the thing itself, the algorithm, the signature. The field at `place` of the thing becomes the subject.
-fn signed(der: &[u8], place: impl Fn(&[Element<'_>]) -> usize, subject: &[u8], key: &KeyPair) -> Option<Vec<u8>> {
+/// Replaces one field of a signed X.509 structure (data, algorithm, signature) with `subject`, and signs the data
+/// again.
+fn replace_and_sign(
+    der: &[u8],
+    place: impl Fn(&[Element<'_>]) -> usize,
+    subject: &[u8],
+    key: &KeyPair,
+) -> Option<Vec<u8>> {
     let [thing, algorithm, _] = elements(elements(der)?.first()?.content)?[..] else { return None };
     let fields = elements(thing.content)?;
     let mut parts: Vec<&[u8]> = fields.iter().map(|field| field.whole).collect();
     *parts.get_mut(place(&fields))? = subject;
-    let thing = wrapped(SEQUENCE, &parts.concat());
-    let signature = wrapped(BIT_STRING, &[&[0][..], &key.sign(&thing).ok()?].concat());
-    Some(wrapped(SEQUENCE, &[&thing, algorithm.whole, &signature].concat()))
+    let thing = encode_element(SEQUENCE, &parts.concat());
+    let signature = encode_element(BIT_STRING, &[&[0][..], &key.sign(&thing).ok()?].concat());
+    Some(encode_element(SEQUENCE, &[&thing, algorithm.whole, &signature].concat()))
 }
 
-/// The values that stand one after the other.
+/// Splits consecutive DER elements.
 fn elements(mut bytes: &[u8]) -> Option<Vec<Element<'_>>> {
     let mut found = Vec::new();
     while let [tag, first, rest @ ..] = bytes {
@@ -75,7 +82,7 @@ fn elements(mut bytes: &[u8]) -> Option<Vec<Element<'_>>> {
     bytes.is_empty().then_some(found)
 }
 
-fn wrapped(tag: u8, content: &[u8]) -> Vec<u8> {
+fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
     let mut out = vec![tag];
     match u8::try_from(content.len()) {
         Ok(short @ 0..0x80) => out.push(short),

@@ -1,4 +1,4 @@
-//! Sessions on loopback, over QUIC and in memory: who may enter, what a call and a stream carry, what a bad peer can do.
+//! Tests of sessions over loopback QUIC and in memory: authentication, calls, streams and misbehaving peers.
 use api::revision::Millis;
 use link::authority::{Authority, CertificateSubject, Identity, Key, cluster_of};
 use link::error::LinkError;
@@ -23,14 +23,14 @@ fn node(authority: &Authority, name: &str) -> Identity {
 }
 
 fn serve(identity: &Identity) -> (Endpoint, String) {
-    let secret = Authority::found("c1", now()).expect("founds").reset_secret("m1");
+    let secret = Authority::generate("c1", now()).expect("founds").reset_secret("m1");
     let endpoint = Endpoint::serve("127.0.0.1:0".parse().expect("an address"), identity, secret).expect("serves");
     let address = endpoint.local_address().expect("has an address").to_string();
     (endpoint, address)
 }
 
-/// What the serving side got, while the dialling side connected.
-async fn meet(
+/// Connects two endpoints and returns the result on each side.
+async fn connect_pair(
     serving: &Endpoint,
     dialling: &Endpoint,
     address: &str,
@@ -52,7 +52,7 @@ fn echo(session: Session, name: &'static str) {
     });
 }
 
-async fn exam(held_by_node: Session, held_by_member: Session) {
+async fn check_session_contract(held_by_node: Session, held_by_member: Session) {
     assert_eq!(held_by_member.peer(), &Peer::Node("n1".into()));
     assert_eq!(held_by_node.peer(), &Peer::Member("m1".into()));
     echo(held_by_member.clone(), "m1");
@@ -74,7 +74,7 @@ async fn exam(held_by_node: Session, held_by_member: Session) {
     assert_eq!(held_by_node.call(&long).await.expect("answers").len(), long.len() + 4);
     let refused = held_by_node.call(&vec![0; FRAME_BYTES_MAX + 1]).await;
     assert!(matches!(refused, Err(LinkError::Frame(_))), "{refused:?}");
-    // The session lives on, until one side ends it with a reason.
+    // The session continues until one side closes it with a reason.
     assert_eq!(held_by_node.call(b"still").await.expect("answers"), "m1: still");
     held_by_member.close("the member stops");
     assert_eq!(held_by_node.closed().await, LinkError::Closed("the member stops".into()));
@@ -83,17 +83,17 @@ async fn exam(held_by_node: Session, held_by_member: Session) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_over_quic() {
-    let authority = Authority::found("c1", now()).expect("founds");
+    let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
     let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");
-    let (accepted, dialled) = meet(&serving, &dialling, &address).await;
-    exam(dialled.expect("connects"), accepted.expect("accepts")).await;
+    let (accepted, dialled) = connect_pair(&serving, &dialling, &address).await;
+    check_session_contract(dialled.expect("connects"), accepted.expect("accepts")).await;
 }
 
 #[tokio::test]
 async fn sessions_in_memory() {
     let (held_by_node, held_by_member) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
-    exam(held_by_node, held_by_member).await;
+    check_session_contract(held_by_node, held_by_member).await;
 }
 
 #[tokio::test]
@@ -122,35 +122,35 @@ async fn a_cut_frame_is_an_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_cluster_stays_outside() {
-    let ours = Authority::found("c1", now()).expect("founds");
-    let theirs = Authority::found("c2", now()).expect("founds");
+    let ours = Authority::generate("c1", now()).expect("founds");
+    let theirs = Authority::generate("c2", now()).expect("founds");
     let (serving, address) = serve(&member(&ours, "m1"));
-    // Their node does not take our member for one of theirs.
+    // A node of another cluster rejects our member.
     let stranger = Endpoint::dial(&node(&theirs, "n1")).expect("dials");
-    let (accepted, dialled) = meet(&serving, &stranger, &address).await;
+    let (accepted, dialled) = connect_pair(&serving, &stranger, &address).await;
     assert!(accepted.is_err());
-    assert!(matches!(dialled, Err(LinkError::Stranger(_))), "{dialled:?}");
-    // A node that pretends to trust us, with a certificate of theirs: our member refuses it.
+    assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
+    // Our member rejects a node that trusts our CA but has a certificate from another cluster.
     let liar = Identity { authority_pem: ours.certificate_pem().into(), ..node(&theirs, "n1") };
-    let (accepted, _) = meet(&serving, &Endpoint::dial(&liar).expect("dials"), &address).await;
-    assert!(matches!(accepted, Err(LinkError::Stranger(_))), "{accepted:?}");
-    // A certificate of ours that is for people, not for link.
+    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&liar).expect("dials"), &address).await;
+    assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
+    // A user certificate of this cluster is not valid for link.
     let person = CertificateSubject::Client { user: "kubernetes-admin".into(), groups: vec!["system:masters".into()] };
     let person = ours.issue(&person, now()).expect("issues");
-    let (accepted, _) = meet(&serving, &Endpoint::dial(&person).expect("dials"), &address).await;
-    assert!(matches!(accepted, Err(LinkError::Stranger(_))), "{accepted:?}");
-    // One with a member's name that was not issued as a member's, from before requests with such names were refused.
+    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&person).expect("dials"), &address).await;
+    assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
+    // A user certificate with a member's name, as earlier versions could issue, is rejected.
     let user = "system:rutter:member:m9".to_owned();
     let named = ours.issue(&CertificateSubject::Client { user, groups: Vec::new() }, now()).expect("issues");
-    let (accepted, _) = meet(&serving, &Endpoint::dial(&named).expect("dials"), &address).await;
-    assert!(matches!(accepted, Err(LinkError::Stranger(_))), "{accepted:?}");
-    // A node that serves in a member's place is not taken for one.
+    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&named).expect("dials"), &address).await;
+    assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
+    // A node that listens is not accepted as a member.
     let (pretender, address) = serve(&node(&ours, "n2"));
-    let (_, dialled) = meet(&pretender, &Endpoint::dial(&node(&ours, "n1")).expect("dials"), &address).await;
-    assert!(matches!(dialled, Err(LinkError::Stranger(_))), "{dialled:?}");
+    let (_, dialled) = connect_pair(&pretender, &Endpoint::dial(&node(&ours, "n1")).expect("dials"), &address).await;
+    assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
 }
 
-/// What a node could once get by a request for a serving certificate: it is good for the server name of members.
+/// Builds a node certificate that is valid for the members' server name, as earlier versions issued on request.
 fn node_with_a_members_server_name(authority: &Authority) -> Identity {
     let key = rcgen::KeyPair::from_pem(authority.key_pem()).expect("a key");
     let issuer = rcgen::Issuer::from_ca_cert_pem(authority.certificate_pem(), key).expect("an authority");
@@ -166,77 +166,78 @@ fn node_with_a_members_server_name(authority: &Authority) -> Identity {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_members_are_dialled() {
-    let authority = Authority::found("c1", now()).expect("founds");
+    let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&node_with_a_members_server_name(&authority));
     let pin = authority.pin().expect("a pin");
     for dialling in [Endpoint::dial(&node(&authority, "n1")), Endpoint::join(pin)] {
-        let (_, dialled) = meet(&serving, &dialling.expect("dials"), &address).await;
-        let told = dialled.expect_err("it is no member").to_string();
-        assert!(told.contains("node n2, not a member"), "{told}");
+        let (_, dialled) = connect_pair(&serving, &dialling.expect("dials"), &address).await;
+        let message = dialled.expect_err("it is no member").to_string();
+        assert!(message.contains("node n2, not a member"), "{message}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_certificate_stays_outside() {
-    let authority = Authority::found("c1", now()).expect("founds");
+    let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
     let old = authority.issue(&CertificateSubject::Node { name: "n1".into() }, Millis(1_000)).expect("issues");
-    let (accepted, _) = meet(&serving, &Endpoint::dial(&old).expect("dials"), &address).await;
-    assert!(matches!(accepted, Err(LinkError::Stranger(_))), "{accepted:?}");
+    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&old).expect("dials"), &address).await;
+    assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_pins_the_authority() {
-    let authority = Authority::found("c1", now()).expect("founds");
+    let authority = Authority::generate("c1", now()).expect("founds");
     assert_eq!(cluster_of(authority.certificate_pem()), Ok("c1".to_owned()));
     let (serving, address) = serve(&member(&authority, "m1"));
-    let token = Token::make(Role::Node, 1, 2, Millis(now().0 + 60_000), authority.pin().expect("a pin"));
-    let (accepted, dialled) = meet(&serving, &Endpoint::join(token.pin).expect("dials"), &address).await;
+    let token = Token::new(Role::Node, 1, 2, Millis(now().0 + 60_000), authority.pin().expect("a pin"));
+    let (accepted, dialled) = connect_pair(&serving, &Endpoint::join(token.pin).expect("dials"), &address).await;
     let (accepted, dialled) = (accepted.expect("accepts"), dialled.expect("connects"));
-    assert_eq!((accepted.peer(), dialled.peer()), (&Peer::Nobody, &Peer::Member("m1".into())));
+    assert_eq!((accepted.peer(), dialled.peer()), (&Peer::Anonymous, &Peer::Member("m1".into())));
     echo(accepted.clone(), "m1");
     assert_eq!(dialled.call(b"join").await.expect("answers"), "m1: join");
-    // A stranger may not send much.
+    // An anonymous peer has a small frame limit.
     assert!(dialled.call(&vec![0; JOIN_FRAME_BYTES_MAX + 1]).await.is_err());
-    // The key is made by who joins; only its public half is signed, and it opens the door.
-    let key = Key::make().expect("makes");
+    // The joining machine generates the key. The signed public key then authenticates it.
+    let key = Key::generate().expect("makes");
     let certificate_pem =
         authority.sign(&CertificateSubject::Node { name: "n7".into() }, &key.public_pem, now()).expect("signs");
     let authority_pem = authority.certificate_pem().to_owned();
     let identity = Identity { authority_pem, certificate_pem, key_pem: key.private_pem };
-    let (accepted, _) = meet(&serving, &Endpoint::dial(&identity).expect("dials"), &address).await;
+    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&identity).expect("dials"), &address).await;
     assert_eq!(accepted.expect("accepts").peer(), &Peer::Node("n7".into()));
-    // Another pin: refused before anything is said.
-    let (accepted, dialled) = meet(&serving, &Endpoint::join([9; 32]).expect("dials"), &address).await;
+    // With another pin, the handshake fails.
+    let (accepted, dialled) = connect_pair(&serving, &Endpoint::join([9; 32]).expect("dials"), &address).await;
     assert!(accepted.is_err());
-    assert!(matches!(dialled, Err(LinkError::Stranger(_))), "{dialled:?}");
+    assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_on_the_port_harms_nobody() {
-    let authority = Authority::found("c1", now()).expect("founds");
+    let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("binds");
     for number in 0..200u8 {
         let packet: Vec<u8> = (0..1_200u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 7) as u8 ^ number).collect();
         socket.send_to(&packet, &address).await.expect("sends");
     }
-    let (accepted, dialled) = meet(&serving, &Endpoint::dial(&node(&authority, "n1")).expect("dials"), &address).await;
+    let (accepted, dialled) =
+        connect_pair(&serving, &Endpoint::dial(&node(&authority, "n1")).expect("dials"), &address).await;
     assert!(accepted.is_ok() && dialled.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_peer_is_noticed() {
-    let authority = Authority::found("c1", now()).expect("founds");
+    let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
-    // The dialling side runs in a runtime of its own, which is then stopped as a dead machine is: without a word.
+    // The client has its own runtime. Stopping it acts like a crash: no close is sent.
     let machine =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
     let identity = node(&authority, "n1");
     let dialled = machine.spawn(async move { Endpoint::dial(&identity).expect("dials").connect(&address).await });
     let accepted = serving.accept().await.expect("open").session().await.expect("accepts");
     let held = dialled.await.expect("no panic").expect("connects");
-    // It lives while it is idle, for the dialling side keeps it alive.
+    // The client's keep-alives keep the idle session open.
     assert!(rt::timeout(IDLE_MAX + Duration::from_secs(1), accepted.closed()).await.is_none());
     machine.shutdown_background();
     let end = rt::timeout(IDLE_MAX + Duration::from_secs(2), accepted.closed()).await;
@@ -244,15 +245,15 @@ async fn a_dead_peer_is_noticed() {
     drop(held);
 }
 
-/// A member that is killed and started again tells the others at once that their sessions with its former life are over.
+/// After a crash and restart, a member resets its old sessions at once.
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_with_a_former_life_end_at_the_first_packet() {
-    let authority = Authority::found("c1", now()).expect("founds");
+async fn sessions_from_before_a_restart_end_at_the_first_packet() {
+    let authority = Authority::generate("c1", now()).expect("founds");
     let identity = member(&authority, "m1");
-    let first_life =
+    let first_runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
     let (own, secret) = (identity.clone(), authority.reset_secret("m1"));
-    let started = first_life.spawn(async move {
+    let started = first_runtime.spawn(async move {
         let serving = Endpoint::serve("127.0.0.1:0".parse().expect("an address"), &own, secret).expect("serves");
         let address = serving.local_address().expect("an address");
         let accepting = serving.clone();
@@ -263,8 +264,8 @@ async fn sessions_with_a_former_life_end_at_the_first_packet() {
     let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");
     let session = dialling.connect(&address.to_string()).await.expect("connects");
     let held = accepted.await.expect("no panic").expect("accepts");
-    // Dead without a word. Its socket is closed once nobody holds the endpoint.
-    first_life.shutdown_background();
+    // Crash without sending a close. Dropping the endpoint closes the socket.
+    first_runtime.shutdown_background();
     drop((serving, held));
     let again = loop {
         match Endpoint::serve(address, &identity, secret) {
@@ -282,7 +283,7 @@ async fn sessions_with_a_former_life_end_at_the_first_packet() {
 
 #[tokio::test]
 async fn nobody_there_and_no_such_address() {
-    let authority = Authority::found("c1", now()).expect("founds");
+    let authority = Authority::generate("c1", now()).expect("founds");
     let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("binds");
     let address = socket.local_addr().expect("an address");
@@ -290,21 +291,25 @@ async fn nobody_there_and_no_such_address() {
     assert!(matches!(nobody, Err(LinkError::Unreachable { .. })), "{nobody:?}");
     assert!(matches!(dialling.connect("no-port").await, Err(LinkError::Address { .. })));
     let taken = Endpoint::serve(address, &member(&authority, "m1"), authority.reset_secret("m1"));
-    assert!(matches!(taken, Err(LinkError::Taken { .. })));
+    assert!(matches!(taken, Err(LinkError::AddressInUse { .. })));
 }
 
 #[test]
 fn damaged_files_are_errors() {
     let (ours, theirs) =
-        (Authority::found("c1", now()).expect("founds"), Authority::found("c2", now()).expect("founds"));
+        (Authority::generate("c1", now()).expect("founds"), Authority::generate("c2", now()).expect("founds"));
     assert!(Authority::open(ours.certificate_pem(), ours.key_pem()).is_ok());
     assert!(Authority::open(ours.certificate_pem(), theirs.key_pem()).is_err());
     assert!(Authority::open("", ours.key_pem()).is_err());
     assert!(Authority::open(&ours.certificate_pem()[..200], ours.key_pem()).is_err());
     assert!(ours.sign(&CertificateSubject::Node { name: "n1".into() }, "garbage", now()).is_err());
     assert!(
-        ours.sign(&CertificateSubject::Node { name: "../n1".into() }, &Key::make().expect("a key").public_pem, now())
-            .is_err()
+        ours.sign(
+            &CertificateSubject::Node { name: "../n1".into() },
+            &Key::generate().expect("a key").public_pem,
+            now()
+        )
+        .is_err()
     );
     assert!(Endpoint::dial(&Identity { key_pem: String::new(), ..node(&ours, "n1") }).is_err());
 }

@@ -334,7 +334,7 @@ impl Agent {
                         "member is not the leader and knows no leader; trying the next member"
                     )
                 }
-                SessionEnd::Failed(error @ LinkError::Stranger(_)) => {
+                SessionEnd::Failed(error @ LinkError::ForeignCluster(_)) => {
                     tracing::warn!(member = address, %error, "peer does not belong to this cluster; trying the next member")
                 }
                 SessionEnd::Failed(error) => {

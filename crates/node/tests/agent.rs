@@ -6,7 +6,7 @@ use link::error::LinkError;
 use link::memory::pair;
 use link::message::{FromNode, ToNode};
 use link::peer::Peer;
-use link::session::{Doing, Session};
+use link::session::{BoxFuture, Session};
 use link::sessions::{IncomingSession, Sessions};
 use node::agent::machine::Machine;
 use node::agent::pressure::HostMeter;
@@ -27,13 +27,13 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 struct Members(UnboundedSender<Session>);
 
 impl Sessions for Members {
-    fn connect<'a>(&'a self, _: &'a str) -> Doing<'a, Result<Session, LinkError>> {
+    fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Session, LinkError>> {
         let (node, member) = pair(Peer::Node("n".into()), Peer::Member("m".into()));
         let sent = self.0.send(member).map_err(|_| LinkError::Closed("the test has ended".into()));
         Box::pin(async move { sent.map(|()| node) })
     }
 
-    fn accept(&self) -> Doing<'_, Option<IncomingSession>> {
+    fn accept(&self) -> BoxFuture<'_, Option<IncomingSession>> {
         Box::pin(async { None })
     }
 }

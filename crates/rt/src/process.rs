@@ -1,14 +1,14 @@
-//! What this process has used of the machine, as the kernel tells it. In a simulation there is no process to be told of.
+//! Reads this process's resource usage from `/proc`.
 use std::fs;
 
 /// USER_HZ: a hundred ticks a second on every Linux that Rust runs on.
 const MICROS_PER_TICK: u64 = 10_000;
 const TICKS_PER_SECOND: u64 = 100;
 
-/// Of this process, since it started.
+/// Resource usage of this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Of all threads, user and system.
+    /// User and system time of all threads.
     pub cpu_micros: u64,
     pub resident_bytes: u64,
     pub virtual_bytes: u64,
@@ -17,7 +17,7 @@ pub struct Usage {
     pub started: u64,
 }
 
-/// What was used so far; `None` in a simulation, and where the kernel does not tell.
+/// Returns the current usage, or `None` in a simulation or if `/proc` cannot be read.
 #[must_use]
 pub fn usage() -> Option<Usage> {
     if crate::runtime::simulated() {
@@ -30,7 +30,8 @@ pub fn usage() -> Option<Usage> {
     Some(Usage { open_files, ..read(&stat, &fs::read_to_string("/proc/self/status").ok()?, boot)? })
 }
 
-/// proc(5): `stat` counts its fields from the process's name, which stands in brackets and may hold anything.
+/// Parses proc(5) files. Fields of `stat` are counted after the process name, which is in parentheses and may contain
+/// any character.
 fn read(stat: &str, status: &str, boot: u64) -> Option<Usage> {
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<u64> = rest.split_whitespace().map(|text| text.parse().unwrap_or(0)).collect();

@@ -1,4 +1,4 @@
-//! The functions of the seam, and the world that a simulation puts in their place.
+//! The runtime functions, and the `World` interface through which a simulation replaces them.
 #![expect(
     clippy::disallowed_methods,
     reason = "this is the one place that takes clock, random and spawn from the system"
@@ -27,15 +27,15 @@ impl Instant {
     }
 }
 
-/// What a simulation provides. All of it is of the node whose task is running.
+/// A simulated runtime. Each method refers to the simulated machine whose task is running.
 pub trait World {
     fn now(&self) -> Instant;
-    /// Milliseconds since the Unix epoch by the node's own clock.
+    /// Milliseconds since the Unix epoch, by the machine's own clock.
     fn wall(&self) -> u64;
     fn random(&self) -> u64;
-    /// Starts a task on the node whose task is running: killed and paused with it.
+    /// Starts a task that is paused and killed together with the machine.
     fn spawn(&self, name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>);
-    /// Wakes when `now` of this node has reached `when`, not before.
+    /// Calls the waker once the machine's clock reaches `when`.
     fn wake_at(&self, when: Instant, waker: Waker);
 }
 
@@ -55,18 +55,18 @@ fn world() -> Option<Rc<dyn World>> {
     WORLD.with_borrow(Clone::clone)
 }
 
-/// Whether a simulation stands in the place of the system on this thread.
+/// Whether this thread runs a simulation.
 pub(crate) fn simulated() -> bool {
     WORLD.with_borrow(Option::is_some)
 }
 
-/// The moment of this process from which `Instant` counts.
+/// The zero point of `Instant` in this process.
 fn start() -> std::time::Instant {
     static START: OnceLock<std::time::Instant> = OnceLock::new();
     *START.get_or_init(std::time::Instant::now)
 }
 
-/// Monotonic now.
+/// Returns the monotonic time.
 #[must_use]
 pub fn now() -> Instant {
     match world() {
@@ -75,13 +75,13 @@ pub fn now() -> Instant {
     }
 }
 
-/// An instant as the standard library's type has it, for libraries that count in that.
+/// Converts to `std::time::Instant`, for libraries that need it.
 #[must_use]
 pub fn to_std(when: Instant) -> std::time::Instant {
     start() + Duration::from_nanos(when.0)
 }
 
-/// The instant that `to_std` was given.
+/// The inverse of [`to_std`].
 #[must_use]
 pub fn from_std(when: std::time::Instant) -> Instant {
     Instant(u64::try_from(when.saturating_duration_since(start()).as_nanos()).unwrap_or(u64::MAX))
@@ -106,32 +106,32 @@ pub fn random() -> u64 {
         Some(world) => world.random(),
         None => {
             let mut bytes = [0; 8];
-            // The kernel's generator fails only if it is absent; then nothing that needs a secret may start.
-            getrandom::fill(&mut bytes).expect("the kernel's random generator answers");
+            // This fails only if the kernel has no generator. Continuing without one would make secrets predictable.
+            getrandom::fill(&mut bytes).expect("the kernel provides random numbers");
             u64::from_le_bytes(bytes)
         }
     }
 }
 
-/// A number nobody else has: the wall clock's milliseconds, then 64 unpredictable bits. Those of one moment lie together, so
-/// that ordered maps of the newest touch few of their leaves.
+/// Returns a unique id: wall clock milliseconds, then 64 random bits. Recent ids sort together, so inserts touch few
+/// leaves of an ordered map.
 #[must_use]
 pub fn unique() -> u128 {
     (u128::from(wall()) << 64) | u128::from(random())
 }
 
-/// A task's result; dropping it lets the task run on.
+/// A task's result. Dropping the handle does not cancel the task.
 pub struct JoinHandle<T>(tokio::sync::oneshot::Receiver<T>);
 
 /// The task ended without a result: it panicked, or its node was killed.
 #[derive(Debug)]
-pub struct Gone;
+pub struct JoinError;
 
 impl<T> Future for JoinHandle<T> {
-    type Output = Result<T, Gone>;
+    type Output = Result<T, JoinError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(context).map_err(|_| Gone)
+        Pin::new(&mut self.0).poll(context).map_err(|_| JoinError)
     }
 }
 
@@ -139,7 +139,7 @@ impl<T> Future for JoinHandle<T> {
 pub fn spawn<T: Send + 'static>(name: &'static str, future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     let (send, receive) = tokio::sync::oneshot::channel();
     let task = async move {
-        // Nobody may be waiting for the result.
+        // The handle may have been dropped.
         let _ = send.send(future.await);
     };
     match world() {
@@ -151,14 +151,14 @@ pub fn spawn<T: Send + 'static>(name: &'static str, future: impl Future<Output =
     JoinHandle(receive)
 }
 
-/// Runs work that blocks (a disk's sync) where it holds up no other task. In a simulation it runs in place, as a task of its own.
+/// Runs blocking work, such as a disk sync, on a thread pool. In a simulation it runs as a normal task.
 pub fn blocking<T: Send + 'static>(name: &'static str, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     if world().is_some() {
         return spawn(name, async move { work() });
     }
     let (send, receive) = tokio::sync::oneshot::channel();
     tokio::task::spawn_blocking(move || {
-        // Nobody may be waiting for the result.
+        // The handle may have been dropped.
         let _ = send.send(work());
     });
     JoinHandle(receive)
@@ -194,17 +194,16 @@ pub fn spawn_may_block<T: Send + 'static>(
     JoinHandle(receive)
 }
 
-/// Runs a future on a thread of its own: for one that blocks all its life, as a log's writer does. In a simulation it is a
-/// task like any other.
+/// Runs a future that blocks often, such as the log writer, on its own thread. In a simulation it is a normal task.
 ///
 /// # Panics
-/// If the system has run out of threads: then this process cannot do its work.
+/// If the operating system cannot create a thread.
 pub fn spawn_thread(name: &'static str, future: impl Future<Output = ()> + Send + 'static) {
     if let Some(world) = world() {
         return world.spawn(name, Box::pin(future));
     }
     let thread = std::thread::Builder::new().name(name.to_owned());
-    thread.spawn(move || block_on(future)).expect("the system gives a thread");
+    thread.spawn(move || block_on(future)).expect("the operating system can create a thread");
 }
 
 /// Polls the future on this thread, which sleeps while there is nothing to do.
@@ -232,7 +231,7 @@ pub fn sleep(duration: Duration) -> Sleep {
 #[must_use]
 pub fn sleep_until(when: Instant) -> Sleep {
     Sleep(match world() {
-        Some(_) => Timer::World { when, asked: None },
+        Some(_) => Timer::World { when, registered: None },
         None => Timer::Tokio(Box::pin(tokio::time::sleep(when.since(now())))),
     })
 }
@@ -243,17 +242,17 @@ pub struct Sleep(Timer);
 
 #[derive(Debug)]
 enum Timer {
-    /// `asked`: the waker that the world already holds for it, and when it will wake it, so that a future polled often, and one
-    /// that is told again and again to wait longer, asks once.
+    /// `registered` is the wake-up that the world already has. It avoids a new registration on each poll, and each time
+    /// the deadline is extended.
     World {
         when: Instant,
-        asked: Option<(Instant, Waker)>,
+        registered: Option<(Instant, Waker)>,
     },
     Tokio(Pin<Box<tokio::time::Sleep>>),
 }
 
 impl Sleep {
-    /// Waits until this instant instead.
+    /// Changes the deadline.
     pub fn reset(&mut self, when: Instant) {
         match &mut self.0 {
             Timer::Tokio(sleep) => sleep.as_mut().reset(tokio::time::Instant::from_std(to_std(when))),
@@ -268,7 +267,7 @@ impl Future for Sleep {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         match &mut self.0 {
             Timer::Tokio(sleep) => sleep.as_mut().poll(context),
-            Timer::World { when, asked } => {
+            Timer::World { when, registered } => {
                 let Some(world) = world() else { return Poll::Ready(()) };
                 let now = world.now();
                 if now >= *when {
@@ -276,9 +275,9 @@ impl Future for Sleep {
                 }
                 let still =
                     |(at, waker): &(Instant, Waker)| now < *at && *at <= *when && waker.will_wake(context.waker());
-                if !asked.as_ref().is_some_and(still) {
+                if !registered.as_ref().is_some_and(still) {
                     world.wake_at(*when, context.waker().clone());
-                    *asked = Some((*when, context.waker().clone()));
+                    *registered = Some((*when, context.waker().clone()));
                 }
                 Poll::Pending
             }
@@ -304,20 +303,20 @@ mod tests {
     use super::*;
     use std::cell::Cell;
 
-    /// A world whose time stands still until it is set.
+    /// A world whose clock changes only when the test sets it.
     #[derive(Default)]
-    struct Still {
+    struct ManualWorld {
         now: Cell<u64>,
-        asked: Cell<u32>,
+        registered: Cell<u32>,
     }
 
-    struct Nobody;
+    struct NoopWaker;
 
-    impl std::task::Wake for Nobody {
+    impl std::task::Wake for NoopWaker {
         fn wake(self: std::sync::Arc<Self>) {}
     }
 
-    impl World for Still {
+    impl World for ManualWorld {
         fn now(&self) -> Instant {
             Instant(self.now.get())
         }
@@ -329,26 +328,26 @@ mod tests {
         }
         fn spawn(&self, _: &'static str, _: Pin<Box<dyn Future<Output = ()> + Send>>) {}
         fn wake_at(&self, _: Instant, _: Waker) {
-            self.asked.set(self.asked.get() + 1);
+            self.registered.set(self.registered.get() + 1);
         }
     }
 
     #[test]
     fn inside_a_world_everything_is_the_worlds() {
-        let still = Rc::new(Still::default());
+        let still = Rc::new(ManualWorld::default());
         enter(still.clone(), || {
             assert_eq!((now(), wall(), unique()), (Instant(0), 7, (7 << 64) | 3));
             let mut sleep = Box::pin(sleep(Duration::from_nanos(5)));
-            let waker = Waker::from(std::sync::Arc::new(Nobody));
+            let waker = Waker::from(std::sync::Arc::new(NoopWaker));
             let mut context = Context::from_waker(&waker);
             assert!(sleep.as_mut().poll(&mut context).is_pending() && sleep.as_mut().poll(&mut context).is_pending());
-            assert_eq!(still.asked.get(), 1, "the world is asked once");
+            assert_eq!(still.registered.get(), 1, "the timer registers once");
             sleep.reset(Instant(9));
             assert!(sleep.as_mut().poll(&mut context).is_pending());
-            assert_eq!(still.asked.get(), 1, "nor again for a longer time");
+            assert_eq!(still.registered.get(), 1, "a later deadline reuses the registration");
             sleep.reset(Instant(4));
             assert!(sleep.as_mut().poll(&mut context).is_pending());
-            assert_eq!(still.asked.get(), 2, "but for a shorter one");
+            assert_eq!(still.registered.get(), 2, "an earlier deadline registers again");
             still.now.set(5);
             assert!(sleep.as_mut().poll(&mut context).is_ready());
         });

@@ -26,7 +26,7 @@ pub fn run(bytes: &[u8]) {
     let _ = info::split_as_of(text);
     let _ = Parameters::parse(Some(text)).map(|query| query.signed("limit"));
     let mut value = json!({"a": {"b": [1, {"c": "d"}]}, "spec": {}});
-    if jsonpath::understood(text) {
+    if jsonpath::is_valid(text) {
         let _ = jsonpath::find(text, &value);
         let _ = jsonpath::set(text, &mut value, json!(1));
     }

@@ -1,4 +1,5 @@
-//! DefaultStorageClass: a claim that names no class, not even none, gets the cluster's default. Of several defaults the newest wins.
+//! DefaultStorageClass: gives the default class to a claim whose `storageClassName` is unset (an empty name counts as
+//! set). If several classes are the default, the newest is used.
 use super::request::{AdmissionRequest, Operation, Plugin, annotation};
 use crate::status::Status;
 use serde_json::Value;

@@ -1,11 +1,12 @@
-//! DefaultTolerationSeconds: a pod that says nothing of lost nodes waits five minutes for one to come back.
+//! DefaultTolerationSeconds: makes a pod tolerate a not-ready or unreachable node for five minutes, unless it has its
+//! own tolerations for these taints.
 use super::request::{AdmissionRequest, Operation, Plugin, text};
 use crate::status::Status;
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin = Plugin { name: "DefaultTolerationSeconds", admit: Some(admit), validate: None };
 
-/// How long a pod stays on a node that is not ready or does not answer.
+/// How long a pod stays on a node that is not ready or unreachable.
 const SECONDS: i64 = 300;
 
 fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {

@@ -15,7 +15,7 @@ pub(super) struct FakeCluster {
 }
 
 impl FakeCluster {
-    /// Puts an object into it; each is a second younger than the one before.
+    /// Adds an object, created one second after the previous one.
     pub(super) fn with(mut self, resource: &str, value: &Value) -> Self {
         let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default().to_owned();
         let key = crate::object::key::Key::new(resource, &text("namespace"), &text("name"));
@@ -29,18 +29,18 @@ impl FakeCluster {
         self
     }
 
-    /// Both passes of some plug-ins over a new object.
+    /// Runs both passes of `plugins` on a new object.
     pub(super) fn create(
         &self,
         plugins: &[&Plugin],
         resource: &str,
         object: &mut Value,
     ) -> Result<AdmissionResponse, Status> {
-        self.ask(plugins, resource, "", None, object)
+        self.admit_and_validate(plugins, resource, "", None, object)
     }
 
-    /// Both passes over a change through a subresource, or over a new object if there is no old one.
-    pub(super) fn ask(
+    /// Runs both passes on an update, or on a create if `old` is `None`.
+    pub(super) fn admit_and_validate(
         &self,
         plugins: &[&Plugin],
         resource: &str,

@@ -1,4 +1,5 @@
-//! LimitRanger: what the LimitRanges of a namespace give containers that do not say what they need, and what they do not let in.
+//! LimitRanger: applies the default requests and limits of a namespace's LimitRanges, and rejects pods and claims
+//! outside their bounds.
 mod amounts;
 #[cfg(test)]
 mod tests;
@@ -7,7 +8,7 @@ use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, ite
 use crate::kinds::core::pod::resources::amounts;
 use crate::quantity::Amounts;
 use crate::status::Status;
-use amounts::{Sides, of_claim, of_container, of_pod};
+use amounts::{ResourceRequirements, of_claim, of_container, of_pod};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -27,24 +28,25 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     }
     let ranges = ranges(request);
     for range in &ranges {
-        let mut told = Vec::new();
+        let mut applied = Vec::new();
         for (list, what) in [("containers", "container"), ("initContainers", "init container")] {
             for container in pod["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-                complete(range, container, what, &mut told);
+                apply_defaults(range, container, what, &mut applied);
             }
         }
-        if !told.is_empty() {
+        if !applied.is_empty() {
             if !pod["metadata"]["annotations"].is_object() {
                 pod["metadata"]["annotations"] = json!({});
             }
-            pod["metadata"]["annotations"][ANNOTATION] = format!("LimitRanger plugin set: {}", told.join("; ")).into();
+            pod["metadata"]["annotations"][ANNOTATION] =
+                format!("LimitRanger plugin set: {}", applied.join("; ")).into();
         }
     }
     Ok(())
 }
 
-/// Gives a container the defaults of a LimitRange, and tells which.
-fn complete(range: &Value, container: &mut Value, what: &str, told: &mut Vec<String>) {
+/// Applies the defaults of a LimitRange to a container, and describes them for the pod's annotation.
+fn apply_defaults(range: &Value, container: &mut Value, what: &str, applied: &mut Vec<String>) {
     let mut set = [("requests", "defaultRequest", Vec::new()), ("limits", "default", Vec::new())];
     for item in items(&range["spec"], "limits").iter().filter(|item| item["type"] == "Container") {
         for (side, from, names) in &mut set {
@@ -65,12 +67,12 @@ fn complete(range: &Value, container: &mut Value, what: &str, told: &mut Vec<Str
     for ((_, _, mut names), side) in set.into_iter().zip(["request", "limit"]) {
         if !names.is_empty() {
             names.sort();
-            told.push(format!("{} {side} for {what} {}", names.join(", "), text(container, "name")));
+            applied.push(format!("{} {side} for {what} {}", names.join(", "), text(container, "name")));
         }
     }
 }
 
-/// Containers do not come or change later, except through `/resize`.
+/// Checks a pod only on create and on `/resize`: no other request changes its resources.
 fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     let pods = &*request.kind.resource == "pods";
     let concerns = match (request.operation, request.subresource) {
@@ -79,17 +81,17 @@ fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionRes
         (Operation::Update, "resize") => pods,
         _ => false,
     };
-    let going = request.old.is_some_and(|old| !text(&old["metadata"], "deletionTimestamp").is_empty());
-    if !concerns || going {
+    let terminating = request.old.is_some_and(|old| !text(&old["metadata"], "deletionTimestamp").is_empty());
+    if !concerns || terminating {
         return Ok(());
     }
     for range in ranges(request) {
-        let wrong: Vec<String> =
-            items(&range["spec"], "limits").iter().flat_map(|item| item_against(item, object, pods)).collect();
-        // Each complaint is told once.
+        let errors: Vec<String> =
+            items(&range["spec"], "limits").iter().flat_map(|item| check_item(item, object, pods)).collect();
+        // Report each violation once.
         let mut seen = BTreeSet::new();
-        let wrong: Vec<String> = wrong.into_iter().filter(|told| seen.insert(told.clone())).collect();
-        match wrong.as_slice() {
+        let errors: Vec<String> = errors.into_iter().filter(|message| seen.insert(message.clone())).collect();
+        match errors.as_slice() {
             [] => {}
             [one] => return Err(request.forbidden(object, one)),
             many => return Err(request.forbidden(object, &format!("[{}]", many.join(", ")))),
@@ -98,80 +100,79 @@ fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionRes
     Ok(())
 }
 
-/// What one item of a LimitRange has against an object.
-fn item_against(item: &Value, object: &Value, pods: bool) -> Vec<String> {
+/// Returns the object's violations of one LimitRange item.
+fn check_item(item: &Value, object: &Value, pods: bool) -> Vec<String> {
     let kind = text(item, "type");
     match (kind, pods) {
         ("Container", true) => {
             let all = ["containers", "initContainers"].iter().flat_map(|list| items(&object["spec"], list));
-            all.flat_map(|container| against(item, kind, &of_container(container))).collect()
+            all.flat_map(|container| check_bounds(item, kind, &of_container(container))).collect()
         }
-        ("Pod", true) => against(item, kind, &of_pod(&object["spec"])),
+        ("Pod", true) => check_bounds(item, kind, &of_pod(&object["spec"])),
         ("PersistentVolumeClaim", false) => {
             let asked = of_claim(object);
-            let mut wrong: Vec<String> = amounts(&item["min"])
-                .iter()
-                .filter_map(|(name, least)| too_little(kind, name, least, &asked))
-                .collect();
+            let mut errors: Vec<String> =
+                amounts(&item["min"]).iter().filter_map(|(name, least)| check_min(kind, name, least, &asked)).collect();
             let most = amounts(&item["max"]);
-            wrong.extend(most.iter().filter_map(|(name, most)| asks_too_much(kind, name, most, &asked)));
-            wrong
+            errors.extend(most.iter().filter_map(|(name, most)| check_max_request(kind, name, most, &asked)));
+            errors
         }
         _ => Vec::new(),
     }
 }
 
-fn against(item: &Value, kind: &str, sides: &Sides) -> Vec<String> {
+fn check_bounds(item: &Value, kind: &str, resources: &ResourceRequirements) -> Vec<String> {
     let (min, max, ratio) = (amounts(&item["min"]), amounts(&item["max"]), amounts(&item["maxLimitRequestRatio"]));
-    let mut wrong: Vec<String> = min.iter().filter_map(|(name, least)| too_little(kind, name, least, sides)).collect();
-    wrong.extend(max.iter().filter_map(|(name, most)| too_much(kind, name, most, sides)));
-    wrong.extend(ratio.iter().filter_map(|(name, most)| too_far_apart(kind, name, most, sides)));
-    wrong
+    let mut errors: Vec<String> =
+        min.iter().filter_map(|(name, least)| check_min(kind, name, least, resources)).collect();
+    errors.extend(max.iter().filter_map(|(name, most)| check_max(kind, name, most, resources)));
+    errors.extend(ratio.iter().filter_map(|(name, most)| check_ratio(kind, name, most, resources)));
+    errors
 }
 
 type Amount = crate::quantity::Quantity;
 
-fn too_little(kind: &str, name: &str, least: &Amount, sides: &Sides) -> Option<String> {
-    let told = format!("minimum {name} usage per {kind} is {}", least.canonical());
+fn check_min(kind: &str, name: &str, least: &Amount, resources: &ResourceRequirements) -> Option<String> {
+    let message = format!("minimum {name} usage per {kind} is {}", least.canonical());
     let below = |side: &Amounts| side.get(name).filter(|amount| least.exceeds(amount)).map(Amount::canonical);
-    if !sides.requests.contains_key(name) {
-        return Some(format!("{told}.  No request is specified"));
+    if !resources.requests.contains_key(name) {
+        return Some(format!("{message}.  No request is specified"));
     }
-    if let Some(request) = below(&sides.requests) {
-        return Some(format!("{told}, but request is {request}"));
+    if let Some(request) = below(&resources.requests) {
+        return Some(format!("{message}, but request is {request}"));
     }
-    below(&sides.limits).map(|limit| format!("{told}, but limit is {limit}"))
+    below(&resources.limits).map(|limit| format!("{message}, but limit is {limit}"))
 }
 
-fn too_much(kind: &str, name: &str, most: &Amount, sides: &Sides) -> Option<String> {
-    let told = format!("maximum {name} usage per {kind} is {}", most.canonical());
+fn check_max(kind: &str, name: &str, most: &Amount, resources: &ResourceRequirements) -> Option<String> {
+    let message = format!("maximum {name} usage per {kind} is {}", most.canonical());
     let above = |side: &Amounts| side.get(name).filter(|amount| amount.exceeds(most)).map(Amount::canonical);
-    if !sides.limits.contains_key(name) {
-        return Some(format!("{told}.  No limit is specified"));
+    if !resources.limits.contains_key(name) {
+        return Some(format!("{message}.  No limit is specified"));
     }
-    if let Some(limit) = above(&sides.limits) {
-        return Some(format!("{told}, but limit is {limit}"));
+    if let Some(limit) = above(&resources.limits) {
+        return Some(format!("{message}, but limit is {limit}"));
     }
-    above(&sides.requests).map(|request| format!("{told}, but request is {request}"))
+    above(&resources.requests).map(|request| format!("{message}, but request is {request}"))
 }
 
-/// Of claims only requests count.
-fn asks_too_much(kind: &str, name: &str, most: &Amount, sides: &Sides) -> Option<String> {
-    let told = format!("maximum {name} usage per {kind} is {}", most.canonical());
-    match sides.requests.get(name) {
-        None => Some(format!("{told}.  No request is specified")),
-        Some(request) => request.exceeds(most).then(|| format!("{told}, but request is {}", request.canonical())),
+/// Checks the maximum for a claim, where only requests count.
+fn check_max_request(kind: &str, name: &str, most: &Amount, resources: &ResourceRequirements) -> Option<String> {
+    let message = format!("maximum {name} usage per {kind} is {}", most.canonical());
+    match resources.requests.get(name) {
+        None => Some(format!("{message}.  No request is specified")),
+        Some(request) => request.exceeds(most).then(|| format!("{message}, but request is {}", request.canonical())),
     }
 }
 
-fn too_far_apart(kind: &str, name: &str, most: &Amount, sides: &Sides) -> Option<String> {
-    let told = format!("{name} max limit to request ratio per {kind} is {}", most.canonical());
-    let said = |side: &Amounts| side.get(name).copied().filter(|amount| !amount.is_zero());
-    let Some(request) = said(&sides.requests) else {
-        return Some(format!("{told}, but no request is specified or request is 0"));
+fn check_ratio(kind: &str, name: &str, most: &Amount, resources: &ResourceRequirements) -> Option<String> {
+    let message = format!("{name} max limit to request ratio per {kind} is {}", most.canonical());
+    let non_zero = |side: &Amounts| side.get(name).copied().filter(|amount| !amount.is_zero());
+    let Some(request) = non_zero(&resources.requests) else {
+        return Some(format!("{message}, but no request is specified or request is 0"));
     };
-    let Some(limit) = said(&sides.limits) else {
-        return Some(format!("{told}, but no limit is specified or limit is 0"));
+    let Some(limit) = non_zero(&resources.limits) else {
+        return Some(format!("{message}, but no limit is specified or limit is 0"));
     };
-    limit.exceeds_times(&request, most).then(|| format!("{told}, but provided ratio is {}", limit.ratio(&request)))
+    limit.exceeds_times(&request, most).then(|| format!("{message}, but provided ratio is {}", limit.ratio(&request)))
 }

@@ -1,5 +1,5 @@
-//! PodSecurity: what the labels of a namespace allow its pods (KEP-2579). Pods that violate what is enforced are refused; who writes a pod
-//! or a template that violates what is warned of is told. Nobody is exempt.
+//! PodSecurity (KEP-2579): applies the policies named by a namespace's labels. `enforce` rejects pods; `warn` and
+//! `audit` also report on pod templates. There are no exemptions.
 mod baseline;
 mod policy;
 mod restricted;
@@ -9,17 +9,18 @@ mod violation;
 
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
 use crate::status::Status;
-use policy::{Level, Policies, Policy, violations};
+use policy::{LevelVersion, NamespacePolicies, SecurityLevel, violations};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use violation::{Pod, Violation};
+use violation::{PodParts, Violation};
 
 pub const PLUGIN: Plugin = Plugin { name: "PodSecurity", admit: None, validate: Some(validate) };
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
-/// Subresources through which nothing changes of what a pod may do.
-const HARMLESS: [&str; 8] = ["exec", "attach", "binding", "eviction", "log", "portforward", "proxy", "status"];
-/// Most pods that are looked at when a namespace's policy becomes stricter.
+/// Subresources that cannot change a pod's privileges.
+const IGNORED_SUBRESOURCES: [&str; 8] =
+    ["exec", "attach", "binding", "eviction", "log", "portforward", "proxy", "status"];
+/// The maximum number of pods checked when a namespace's policy becomes stricter.
 const PODS_CHECKED_MAX: usize = 3_000;
 
 fn validate(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
@@ -28,7 +29,7 @@ fn validate(request: &AdmissionRequest<'_>, object: &Value, notes: &mut Admissio
     }
     match &*request.kind.resource {
         "namespaces" if request.subresource.is_empty() => namespace(request, object, notes),
-        "pods" if !HARMLESS.contains(&request.subresource) => pod(request, object, notes),
+        "pods" if !IGNORED_SUBRESOURCES.contains(&request.subresource) => pod(request, object, notes),
         resource if request.subresource.is_empty() => match template(resource, object) {
             Some(template) => evaluate(request, object, template, false, notes),
             None => Ok(()),
@@ -37,26 +38,26 @@ fn validate(request: &AdmissionRequest<'_>, object: &Value, notes: &mut Admissio
     }
 }
 
-/// What a controller makes its pods of.
-fn template<'a>(resource: &str, object: &'a Value) -> Option<Pod<'a>> {
+/// Returns the pod template of a workload object.
+fn template<'a>(resource: &str, object: &'a Value) -> Option<PodParts<'a>> {
     let path = crate::kinds::strategy_of(resource).pod_template?;
     let template = path.split('.').try_fold(object, |value, member| value.get(member))?;
-    template.is_object().then(|| seen(template))
+    template.is_object().then(|| pod_parts(template))
 }
 
-fn seen(of: &Value) -> Pod<'_> {
-    Pod { annotations: &of["metadata"]["annotations"], spec: &of["spec"] }
+fn pod_parts(of: &Value) -> PodParts<'_> {
+    PodParts { annotations: &of["metadata"]["annotations"], spec: &of["spec"] }
 }
 
 fn pod(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
     match request.old {
-        Some(old) if request.operation == Operation::Update && !significant(old, object) => Ok(()),
-        _ => evaluate(request, object, seen(object), true, notes),
+        Some(old) if request.operation == Operation::Update && !is_significant_update(old, object) => Ok(()),
+        _ => evaluate(request, object, pod_parts(object), true, notes),
     }
 }
 
-/// Whether an update of a pod changes what its policy looks at: images, seccomp's annotations, ephemeral containers.
-fn significant(old: &Value, new: &Value) -> bool {
+/// Whether a pod update needs a new check: it changes images, seccomp annotations or ephemeral containers.
+fn is_significant_update(old: &Value, new: &Value) -> bool {
     const LISTS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
     let annotation = |pod: &Value, name: &str| super::request::annotation(pod, name).to_owned();
     let other = |name: &str| annotation(old, name) != annotation(new, name);
@@ -72,7 +73,7 @@ fn significant(old: &Value, new: &Value) -> bool {
 fn evaluate(
     request: &AdmissionRequest<'_>,
     object: &Value,
-    pod: Pod<'_>,
+    pod: PodParts<'_>,
     enforced: bool,
     notes: &mut AdmissionResponse,
 ) -> Result<(), Status> {
@@ -80,30 +81,30 @@ fn evaluate(
     if !namespace.facet.labels.iter().any(|(name, _)| name.starts_with(PREFIX)) {
         return Ok(());
     }
-    let (policies, wrong) = Policies::of(&namespace.value()["metadata"]["labels"]);
-    if let Some(first) = wrong.first() {
-        let told = format!("Failed to parse policy: {}: {}", first.field, first.message);
-        notes.audit.insert(format!("{PREFIX}error"), told);
+    let (policies, errors) = NamespacePolicies::of(&namespace.value()["metadata"]["labels"]);
+    if let Some(first) = errors.first() {
+        let message = format!("Failed to parse policy: {}: {}", first.field, first.message);
+        notes.audit.insert(format!("{PREFIX}error"), message);
     }
     if enforced {
         notes.audit.insert(format!("{PREFIX}enforce-policy"), policies.enforce.to_string());
     }
-    let against = |policy: Policy| {
+    let against = |policy: LevelVersion| {
         let found = violations(policy, pod);
-        (!found.is_empty()).then(|| format!("violate PodSecurity \"{policy}\": {}", told(&found)))
+        (!found.is_empty()).then(|| format!("violate PodSecurity \"{policy}\": {}", describe(&found)))
     };
-    if let Some(told) = against(policies.audit) {
-        notes.audit.insert(format!("{PREFIX}audit-violations"), format!("would {told}"));
+    if let Some(message) = against(policies.audit) {
+        notes.audit.insert(format!("{PREFIX}audit-violations"), format!("would {message}"));
     }
-    if let Some(told) = against(policies.enforce).filter(|_| enforced) {
-        return Err(request.forbidden(object, &told.replacen("violate", "violates", 1)));
+    if let Some(message) = against(policies.enforce).filter(|_| enforced) {
+        return Err(request.forbidden(object, &message.replacen("violate", "violates", 1)));
     }
-    notes.warnings.extend(against(policies.warn).map(|told| format!("would {told}")));
+    notes.warnings.extend(against(policies.warn).map(|message| format!("would {message}")));
     Ok(())
 }
 
-/// Reasons, each with its details.
-fn told(violations: &[Violation]) -> String {
+/// Joins the violations as `reason (detail), ...`.
+fn describe(violations: &[Violation]) -> String {
     let one = |violation: &Violation| match violation.detail.as_str() {
         "" => violation.reason.clone(),
         detail => format!("{} ({detail})", violation.reason),
@@ -111,47 +112,47 @@ fn told(violations: &[Violation]) -> String {
     violations.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-/// The labels must be readable; who makes a policy stricter is told which pods it would refuse.
+/// Validates a namespace's policy labels. If the policy becomes stricter, warns about existing pods that violate it.
 fn namespace(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
-    let (new, wrong) = Policies::of(&object["metadata"]["labels"]);
-    let old = request.old.map(|old| Policies::of(&old["metadata"]["labels"]));
-    if !wrong.is_empty() && old.as_ref().is_none_or(|(_, before)| *before != wrong) {
-        let shown: Vec<String> = wrong.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+    let (new, errors) = NamespacePolicies::of(&object["metadata"]["labels"]);
+    let old = request.old.map(|old| NamespacePolicies::of(&old["metadata"]["labels"]));
+    if !errors.is_empty() && old.as_ref().is_none_or(|(_, before)| *before != errors) {
+        let shown: Vec<String> = errors.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
         let shown = if shown.len() == 1 { shown.concat() } else { format!("[{}]", shown.join(", ")) };
         let name = text(&object["metadata"], "name");
         let mut status = Status::new(422, "Invalid", format!("Namespace \"{name}\" is invalid: {shown}"));
-        status.causes = wrong;
+        status.causes = errors;
         return Err(status.about("", "Namespace", name));
     }
     let Some((old, _)) = old else { return Ok(()) };
     let (new, old) = (new.enforce, old.enforce);
     let laxer = new.version == old.version && new.level <= old.level;
-    if new != old && new.level != Level::Privileged && !laxer {
-        notes.warnings.extend(violators(request, text(&object["metadata"], "name"), new));
+    if new != old && new.level != SecurityLevel::Privileged && !laxer {
+        notes.warnings.extend(warn_about_existing_pods(request, text(&object["metadata"], "name"), new));
     }
     Ok(())
 }
 
-/// What is told of the pods in `namespace` that a policy would refuse.
-fn violators(request: &AdmissionRequest<'_>, namespace: &str, policy: Policy) -> Vec<String> {
+/// Returns warnings that name the pods in `namespace` which violate `policy`.
+fn warn_about_existing_pods(request: &AdmissionRequest<'_>, namespace: &str, policy: LevelVersion) -> Vec<String> {
     let pods = request.cluster.list("pods", Some(namespace));
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for pod in pods.iter().take(PODS_CHECKED_MAX) {
-        let reasons = violations(policy, seen(&pod.value())).into_iter().map(|violation| violation.reason);
+        let reasons = violations(policy, pod_parts(&pod.value())).into_iter().map(|violation| violation.reason);
         let reasons: Vec<String> = reasons.collect();
         if !reasons.is_empty() {
             found.entry(reasons.join(", ")).or_default().push(pod.key.name.to_string());
         }
     }
-    let mut told = Vec::new();
+    let mut warnings = Vec::new();
     if pods.len() > PODS_CHECKED_MAX {
         let (all, some) = (pods.len(), PODS_CHECKED_MAX);
-        told.push(format!(
+        warnings.push(format!(
             "new PodSecurity enforce level only checked against the first {some} of {all} existing pods"
         ));
     }
     if !found.is_empty() {
-        told.push(format!(
+        warnings.push(format!(
             "existing pods in namespace \"{namespace}\" violate the new PodSecurity enforce level \"{policy}\""
         ));
     }
@@ -165,6 +166,6 @@ fn violators(request: &AdmissionRequest<'_>, namespace: &str, policy: Policy) ->
         })
         .collect();
     lines.sort();
-    told.extend(lines);
-    told
+    warnings.extend(lines);
+    warnings
 }

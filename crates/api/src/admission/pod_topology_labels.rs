@@ -1,5 +1,5 @@
-//! PodTopologyLabels (KEP-4742): a pod that has got a node bears the labels that say where that node stands, so that its containers may
-//! know. It overwrites none.
+//! PodTopologyLabels (KEP-4742): copies the region and zone labels of a node to its pods, where containers can read
+//! them. Existing labels are kept.
 use super::request::{AdmissionRequest, Operation, Plugin, text};
 use crate::object::Object;
 use crate::status::Status;
@@ -20,7 +20,7 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     Ok(())
 }
 
-/// Puts the labels of its node on a pod; whoever binds one does so.
+/// Copies the node's topology labels to the pod. Binding calls this too.
 pub fn stand(pod: &mut Value, node: &Object) {
     for label in LABELS {
         let Some(place) = node.facet.label(label) else { continue };

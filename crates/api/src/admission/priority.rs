@@ -1,5 +1,4 @@
-//! Priority: a pod's priority is that of its PriorityClass, or of the default one; there is one default, and names and values of the system
-//! are the system's.
+//! Priority: sets a pod's priority from its PriorityClass or the default class, and allows only one default class.
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
 use crate::status::Status;
 use serde_json::{Value, json};
@@ -13,8 +12,8 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
         return Ok(());
     }
     match request.operation {
-        Operation::Create => prioritize(request, pod),
-        // A client that knows no such field keeps what the pod has.
+        Operation::Create => set_priority(request, pod),
+        // Keep the stored values if the client omits these fields.
         Operation::Update => {
             for member in ["priority", "preemptionPolicy"] {
                 let had = request.old.and_then(|old| old["spec"].get(member)).filter(|had| !had.is_null());
@@ -28,7 +27,7 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     }
 }
 
-fn prioritize(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
+fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     let name = text(&pod["spec"], "priorityClassName").to_owned();
     let class = if name.is_empty() {
         default_class(request)
@@ -62,7 +61,7 @@ fn prioritize(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Sta
     Ok(())
 }
 
-/// If two became the default in a race, the one of the lower value is.
+/// Returns the default class. If a race created two, the one with the lower value is used.
 fn default_class(request: &AdmissionRequest<'_>) -> Option<Value> {
     let classes = request.cluster.list(CLASSES, None).into_iter().map(|class| class.value());
     classes.filter(|class| class["globalDefault"] == true).min_by_key(|class| class["value"].as_i64().unwrap_or(0))

@@ -1,4 +1,4 @@
-//! What a plug-in is asked, and what it is: the machine's words, without any plug-in.
+//! The interface of admission plug-ins: request, response and `Plugin`.
 use crate::authorization::AuthorizationAttributes;
 use crate::kind::Kind;
 use crate::object::Object;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What is done to an object, or through it.
+/// The operation that is being admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Create,
@@ -19,49 +19,49 @@ pub enum Operation {
     Connect,
 }
 
-/// One view of the cluster.
+/// Reads objects from one view of the cluster.
 pub trait ObjectReader {
-    /// The object, if it is there. `resource` is the storage resource: `pods`, `limitranges`, `storageclasses.storage.k8s.io`.
+    /// Returns one object. `resource` is the storage resource, such as `pods` or `storageclasses.storage.k8s.io`.
     fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Arc<Object>>;
     /// The objects of a resource, of all namespaces or of one, ordered by namespace and name.
     fn list(&self, resource: &str, namespace: Option<&str>) -> Vec<Arc<Object>>;
 }
 
-/// What is asked for, beside the object itself.
+/// Everything about a request except the new object.
 pub struct AdmissionRequest<'a> {
     pub operation: Operation,
-    /// The kind that the URL names; of a subresource, the kind it belongs to.
+    /// The kind in the URL. For a subresource, this is the parent kind.
     pub kind: &'a Kind,
     pub subresource: &'a str,
     pub namespace: &'a str,
-    /// Empty while the name is not drawn yet.
+    /// Empty if the name has not been generated yet.
     pub name: &'a str,
     pub user: &'a UserInfo,
     /// Whether the client runs on the API server's machine.
     pub from_loopback: bool,
     pub now: Millis,
     pub dry_run: bool,
-    /// The object as it is; `None` for a new one.
+    /// The stored object; `None` on create.
     pub old: Option<&'a Value>,
     pub cluster: &'a dyn ObjectReader,
-    /// Whether the asker may do something else too.
+    /// Authorizes another action for the same user.
     pub may: &'a dyn Fn(&AuthorizationAttributes<'_>) -> bool,
 }
 
 impl AdmissionRequest<'_> {
-    /// Whether it is about objects of this storage resource themselves, and does that to them.
+    /// Whether the request is `operation` on this storage resource, without a subresource.
     #[must_use]
     pub fn is(&self, operation: Operation, resource: &str) -> bool {
         self.operation == operation && self.about(resource)
     }
 
-    /// Whether it is about objects of this storage resource themselves.
+    /// Whether the request is for this storage resource, without a subresource.
     #[must_use]
     pub fn about(&self, resource: &str) -> bool {
         self.subresource.is_empty() && &*self.kind.resource == resource
     }
 
-    /// 403 in the words of an admission plug-in. Who has no name yet is called by what it will begin with.
+    /// Builds the 403 of an admission plug-in. An object without a name is identified by its `generateName`.
     #[must_use]
     pub fn forbidden(&self, object: &Value, why: &str) -> Status {
         let said = |member: &str| object["metadata"][member].as_str().filter(|text| !text.is_empty());
@@ -71,7 +71,7 @@ impl AdmissionRequest<'_> {
     }
 }
 
-/// What is told beside the answer.
+/// Warnings and audit annotations from the validating pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AdmissionResponse {
     /// For the client.
@@ -80,12 +80,13 @@ pub struct AdmissionResponse {
     pub audit: BTreeMap<String, String>,
 }
 
-/// Completes an object, or refuses it.
+/// Mutates or rejects an object.
 pub type Admit = fn(&AdmissionRequest<'_>, &mut Value) -> Result<(), Status>;
-/// Refuses an object, or has something to say of it.
+/// Rejects an object, or adds warnings and audit annotations.
 pub type Validate = fn(&AdmissionRequest<'_>, &Value, &mut AdmissionResponse) -> Result<(), Status>;
 
-/// A plug-in: its name in Kubernetes, and what it does in either pass. Of a deletion the object is the one that goes.
+/// A plug-in's name in Kubernetes and its function for each pass. On delete, the functions receive the object being
+/// deleted.
 #[derive(Clone, Copy, Debug)]
 pub struct Plugin {
     pub name: &'static str,
@@ -93,13 +94,13 @@ pub struct Plugin {
     pub validate: Option<Validate>,
 }
 
-/// The text of a member; empty if there is none.
+/// Returns a string field, or `""` if it is missing.
 #[must_use]
 pub fn text<'a>(value: &'a Value, member: &str) -> &'a str {
     value.get(member).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The items of a list; none if there is no list.
+/// Returns a list field, or an empty slice if it is missing.
 #[must_use]
 pub fn items<'a>(value: &'a Value, member: &str) -> &'a [Value] {
     value.get(member).and_then(Value::as_array).map_or(&[], Vec::as_slice)

@@ -1,4 +1,5 @@
-//! RuntimeClass: a pod that names one costs what that costs, and goes only where that is (KEP-688, KEP-585).
+//! RuntimeClass (KEP-688, KEP-585): copies the overhead, node selector and tolerations of a RuntimeClass to the pods
+//! that name it.
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
 use crate::quantity::Quantity;
 use crate::status::Status;
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 pub const PLUGIN: Plugin = Plugin { name: "RuntimeClass", admit: Some(admit), validate: Some(validate) };
 
 const CLASSES: &str = "runtimeclasses.node.k8s.io";
-const DIFFERS: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
+const OVERHEAD_MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
 
 /// The pod's class, if it names one.
 fn class(request: &AdmissionRequest<'_>, pod: &Value) -> Result<Option<Value>, Status> {
@@ -27,20 +28,20 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     let fixed = &class["overhead"]["podFixed"];
     if class["overhead"].is_object() {
         let asked = &pod["spec"]["overhead"];
-        if !asked.is_null() && !same(asked, fixed) {
-            return Err(request.forbidden(pod, DIFFERS));
+        if !asked.is_null() && !equal_resources(asked, fixed) {
+            return Err(request.forbidden(pod, OVERHEAD_MISMATCH));
         }
         if fixed.is_object() {
             pod["spec"]["overhead"] = fixed.clone();
         }
     }
     if class["scheduling"].is_object() {
-        schedule(request, &class["scheduling"], pod)?;
+        apply_scheduling(request, &class["scheduling"], pod)?;
     }
     Ok(())
 }
 
-fn schedule(request: &AdmissionRequest<'_>, scheduling: &Value, pod: &mut Value) -> Result<(), Status> {
+fn apply_scheduling(request: &AdmissionRequest<'_>, scheduling: &Value, pod: &mut Value) -> Result<(), Status> {
     for (key, value) in scheduling["nodeSelector"].as_object().into_iter().flatten() {
         let own = &pod["spec"]["nodeSelector"][key];
         if own.as_str().is_some_and(|own| Some(own) != value.as_str()) {
@@ -57,13 +58,13 @@ fn schedule(request: &AdmissionRequest<'_>, scheduling: &Value, pod: &mut Value)
     }
     let theirs = items(scheduling, "tolerations");
     if !theirs.is_empty() {
-        pod["spec"]["tolerations"] = merged(items(&pod["spec"], "tolerations"), theirs);
+        pod["spec"]["tolerations"] = merge_tolerations(items(&pod["spec"], "tolerations"), theirs);
     }
     Ok(())
 }
 
-/// Both lists, without what something broader in them covers; of equals the first stays.
-fn merged(own: &[Value], theirs: &[Value]) -> Value {
+/// Merges two lists of tolerations and drops those that another one covers. Of two equal ones, the first is kept.
+fn merge_tolerations(own: &[Value], theirs: &[Value]) -> Value {
     let all: Vec<&Value> = own.iter().chain(theirs).collect();
     let kept = all.iter().enumerate().filter(|(at, one)| {
         let others = all.iter().enumerate().filter(|(other_at, _)| other_at != at);
@@ -72,7 +73,7 @@ fn merged(own: &[Value], theirs: &[Value]) -> Value {
     kept.map(|(_, one)| (*one).clone()).collect()
 }
 
-/// Whether `broad` tolerates whatever `narrow` does, for as long.
+/// Whether `broad` tolerates every taint that `narrow` tolerates, for at least as long.
 fn covers(broad: &Value, narrow: &Value) -> bool {
     let operator = |one| if text(one, "operator").is_empty() { "Equal" } else { text(one, "operator") };
     let any = text(broad, "key").is_empty() && operator(broad) == "Exists";
@@ -99,7 +100,9 @@ fn validate(request: &AdmissionRequest<'_>, pod: &Value, _: &mut AdmissionRespon
     let class = class(request, pod)?;
     let overhead = &pod["spec"]["overhead"];
     match class.as_ref().map(|class| &class["overhead"]).filter(|overhead| overhead.is_object()) {
-        Some(theirs) if !same(overhead, &theirs["podFixed"]) => Err(request.forbidden(pod, DIFFERS)),
+        Some(theirs) if !equal_resources(overhead, &theirs["podFixed"]) => {
+            Err(request.forbidden(pod, OVERHEAD_MISMATCH))
+        }
         None if !overhead.is_null() => {
             let why = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
             Err(request.forbidden(pod, why))
@@ -108,8 +111,8 @@ fn validate(request: &AdmissionRequest<'_>, pod: &Value, _: &mut AdmissionRespon
     }
 }
 
-/// Whether two ResourceLists are of equal amounts, however written.
-fn same(a: &Value, b: &Value) -> bool {
+/// Whether two ResourceLists have equal quantities, regardless of notation.
+fn equal_resources(a: &Value, b: &Value) -> bool {
     let amount = |value: &Value| Quantity::parse(value.as_str().unwrap_or_default()).ok();
     let empty = serde_json::Map::new();
     let (a, b) = (a.as_object().unwrap_or(&empty), b.as_object().unwrap_or(&empty));

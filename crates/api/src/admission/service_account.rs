@@ -1,5 +1,6 @@
-//! ServiceAccount: every pod runs as one, and is given a token of it where programs look for one.
+//! ServiceAccount: gives each pod a service account and mounts its token at the standard path.
 use super::request::{AdmissionRequest, Operation, Plugin};
+use crate::kinds::core::pod::references;
 use crate::kinds::core::service_account;
 use crate::status::Status;
 use serde_json::Value;
@@ -10,8 +11,8 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     if !request.is(Operation::Create, "pods") || !pod["spec"].is_object() {
         return Ok(());
     }
-    if service_account::mirror(pod) {
-        return mirrored(request, pod);
+    if references::is_mirror(pod) {
+        return check_mirror_pod(request, pod);
     }
     let name = service_account::of_pod(pod).to_owned();
     let Some(account) = request.cluster.get("serviceaccounts", request.namespace, &name) else {
@@ -24,20 +25,20 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     Ok(())
 }
 
-/// The shadow of a pod that a node runs by itself reaches for nothing of the cluster.
-fn mirrored(request: &AdmissionRequest<'_>, pod: &Value) -> Result<(), Status> {
+/// Rejects a mirror pod that refers to a service account or a Secret.
+fn check_mirror_pod(request: &AdmissionRequest<'_>, pod: &Value) -> Result<(), Status> {
     let named = |member: &str| pod["spec"][member].as_str().is_some_and(|name| !name.is_empty());
     if named("serviceAccountName") || named("serviceAccount") {
         return Err(request.forbidden(pod, "a mirror pod may not reference service accounts"));
     }
-    let mut volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
-    if volumes.any(|volume| volume["secret"].is_object()) {
+    if references::secrets(pod).next().is_some() {
         return Err(request.forbidden(pod, "a mirror pod may not reference secrets"));
     }
     Ok(())
 }
 
-/// What ends the name of the token's volume. It need differ from the pod's other volumes only, so it is made of what the pod is called.
+/// Returns the suffix of the token volume's name. It must be unique only within the pod, so it is derived from the
+/// pod's name.
 fn suffix(request: &AdmissionRequest<'_>, pod: &Value) -> String {
     let said = |member: &str| pod["metadata"][member].as_str().unwrap_or_default();
     let called = format!("{}/{}{}", request.namespace, said("name"), said("generateName"));

@@ -1,13 +1,14 @@
-//! StorageObjectInUseProtection: claims and volumes are held by a finalizer, which a controller takes off when nobody uses them.
+//! StorageObjectInUseProtection: adds a finalizer to new claims and volumes. A controller removes it when the object is
+//! deleted and no longer in use.
 use super::request::{AdmissionRequest, Operation, Plugin, items};
 use crate::status::Status;
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin = Plugin { name: "StorageObjectInUseProtection", admit: Some(admit), validate: None };
 
-/// Holds a claim that a pod uses.
+/// Blocks deletion of a claim that a pod uses.
 pub const CLAIM: &str = "kubernetes.io/pvc-protection";
-/// Holds a volume that is bound to a claim.
+/// Blocks deletion of a volume that is bound to a claim.
 pub const VOLUME: &str = "kubernetes.io/pv-protection";
 
 fn admit(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {

@@ -1,11 +1,12 @@
-//! How deeply a value nests. Values are dropped, printed and compared by recursion, so one that nests too deeply ends the process.
+//! Measures how deeply a JSON value nests. Dropping, printing and comparing are recursive, so a very deep value would
+//! overflow the stack.
 use crate::limits::JSON_DEPTH_MAX;
 use serde_json::Value;
 
-/// Levels of a value that the JSON reader can read back: it refuses the one that reaches its limit.
+/// The deepest nesting that the JSON parser accepts.
 pub(crate) const LEVELS_MAX: usize = JSON_DEPTH_MAX - 1;
 
-/// How many levels of `value` there are, and how many values in all.
+/// Returns the depth of `value` and the total number of values in it.
 pub(crate) fn measure(value: &Value) -> (usize, usize) {
     let children = |inner: &mut dyn Iterator<Item = &Value>| {
         inner.map(measure).fold((1, 1), |(levels, count), (inner, more)| (levels.max(inner + 1), count + more))
@@ -17,7 +18,7 @@ pub(crate) fn measure(value: &Value) -> (usize, usize) {
     }
 }
 
-/// Whether what is printed of `value` can be read back. It looks no deeper than that.
+/// Whether `value` is shallow enough to be parsed again after printing. The recursion stops at the limit.
 pub(crate) fn readable(value: &Value) -> bool {
     within(value, LEVELS_MAX)
 }

@@ -1,8 +1,8 @@
-//! JSON bodies: strict about syntax and depth, and honest about members that occur twice. It knows no schema.
+//! Parses JSON bodies, with a depth limit and detection of duplicate fields.
 mod invalid_unicode;
 mod syntax_error;
 
-use crate::codec::parsed::{Deep, Parsed};
+use crate::codec::parsed::{DocumentSeed, Parsed};
 use crate::limits::{COMPLAINTS_MAX, JSON_DEPTH_MAX};
 use crate::status::Status;
 use serde::de::DeserializeSeed as _;
@@ -14,99 +14,99 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
     read(bytes).map_err(|why| Status::bad_request(format!("couldn't get version/kind; json parse error: {why}")))
 }
 
-/// As `parse`. Characters that are none become U+FFFD, as they do in Go.
+/// Like [`parse`]. Invalid Unicode becomes U+FFFD, as in Go.
 ///
 /// # Errors
-/// What is wrong, in Go's words.
+/// The message of Go's decoder.
 pub fn read(bytes: &[u8]) -> Result<Parsed, String> {
-    let refused = match deep(bytes) {
+    let refused = match parse_nested(bytes) {
         Ok(parsed) => return Ok(parsed),
         Err(why) => why,
     };
-    match syntax_error::of(bytes) {
-        Some(fault) => Err(fault),
-        None => deep(&invalid_unicode::mended(bytes)).map_err(|_| refused.to_string()),
+    match syntax_error::find(bytes) {
+        Some(error) => Err(error),
+        None => parse_nested(&invalid_unicode::replace(bytes)).map_err(|_| refused.to_string()),
     }
 }
 
-/// A value that we printed ourselves, however deeply it nests; `None` if it is none.
+/// Parses JSON that Rutter wrote, which may nest deeper than `serde_json` allows. Returns `None` if it is invalid.
 #[must_use]
 pub fn value(bytes: &[u8]) -> Option<Value> {
-    serde_json::from_slice(bytes).ok().or_else(|| deep(bytes).ok().map(|parsed| parsed.value))
+    serde_json::from_slice(bytes).ok().or_else(|| parse_nested(bytes).ok().map(|parsed| parsed.value))
 }
 
-fn deep(bytes: &[u8]) -> Result<Parsed, serde_json::Error> {
+fn parse_nested(bytes: &[u8]) -> Result<Parsed, serde_json::Error> {
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
-    let parsed = Deep { levels: JSON_DEPTH_MAX - 1 }.deserialize(&mut deserializer)?;
+    let parsed = DocumentSeed { levels: JSON_DEPTH_MAX - 1 }.deserialize(&mut deserializer)?;
     deserializer.end()?;
     Ok(parsed)
 }
 
-/// Puts complaints (`unknown field "…"`, `duplicate field "…"`) in the order in which their fields stand in the document, which
-/// is the order Kubernetes tells them in, and keeps as many as are told. A body that is no JSON leaves them as they are.
+/// Sorts strict decoding errors (`unknown field "…"`, `duplicate field "…"`) by position in the document, as Kubernetes
+/// does, and truncates them to the limit. If the body is not JSON, the order is unchanged.
 #[must_use]
 pub fn in_document_order(bytes: &[u8], mut complaints: Vec<String>) -> Vec<String> {
     if complaints.len() < 2 {
         return complaints;
     }
-    let paths: Vec<String> = complaints.iter().map(|complaint| quoted(complaint).to_owned()).collect();
-    let mut places = places::Places::of(&paths);
+    let paths: Vec<String> = complaints.iter().map(|complaint| quoted_path(complaint).to_owned()).collect();
+    let mut positions = positions::FieldPositions::of(&paths);
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
-    if serde::de::DeserializeSeed::deserialize(&mut places, &mut deserializer).is_ok() {
+    if serde::de::DeserializeSeed::deserialize(&mut positions, &mut deserializer).is_ok() {
         // The second occurrence is the duplicate.
         complaints.sort_by_cached_key(|complaint| {
-            places.nth(quoted(complaint), usize::from(complaint.starts_with("duplicate")))
+            positions.nth(quoted_path(complaint), usize::from(complaint.starts_with("duplicate")))
         });
     }
     complaints.truncate(COMPLAINTS_MAX);
     complaints
 }
 
-fn quoted(complaint: &str) -> &str {
+fn quoted_path(complaint: &str) -> &str {
     complaint.split_once('"').map_or("", |(_, rest)| rest.trim_end_matches('"'))
 }
 
-mod places {
+mod positions {
     use crate::limits::PLACE_BYTES_MAX;
     use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
     use std::collections::{BTreeMap, BTreeSet};
     use std::fmt::{self, Write as _};
 
-    /// Finds where the wanted paths stand in the order of the document.
-    pub(super) struct Places<'p> {
-        /// Of the value that is being read.
+    /// Finds the positions of some field paths in a document.
+    pub(super) struct FieldPositions<'p> {
+        /// The path of the current value.
         path: String,
-        /// Members read so far.
+        /// The number of fields read so far.
         count: usize,
         lengths: BTreeSet<usize>,
-        /// The first two places of each wanted path.
+        /// The first two positions of each path.
         found: BTreeMap<&'p str, Vec<usize>>,
     }
 
-    impl<'p> Places<'p> {
+    impl<'p> FieldPositions<'p> {
         pub(super) fn of(wanted: &'p [String]) -> Self {
             let lengths = wanted.iter().map(String::len).collect();
             let found = wanted.iter().map(|path| (path.as_str(), Vec::new())).collect();
             Self { path: String::new(), count: 0, lengths, found }
         }
 
-        /// Where `path` occurs once more than `skip` times; after everything else if it does not.
+        /// Returns the position of `path` after skipping `skip` occurrences, or `usize::MAX` if there is none.
         pub(super) fn nth(&self, path: &str, skip: usize) -> usize {
-            self.found.get(path).and_then(|places| places.get(skip)).copied().unwrap_or(usize::MAX)
+            self.found.get(path).and_then(|positions| positions.get(skip)).copied().unwrap_or(usize::MAX)
         }
 
         fn note(&mut self) {
             self.count += 1;
             if self.lengths.contains(&self.path.len())
-                && let Some(places) = self.found.get_mut(self.path.as_str())
-                && places.len() < 2
+                && let Some(positions) = self.found.get_mut(self.path.as_str())
+                && positions.len() < 2
             {
-                places.push(self.count);
+                positions.push(self.count);
             }
         }
     }
 
-    impl<'de> DeserializeSeed<'de> for &mut Places<'_> {
+    impl<'de> DeserializeSeed<'de> for &mut FieldPositions<'_> {
         type Value = ();
 
         fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -114,7 +114,7 @@ mod places {
         }
     }
 
-    impl<'de> Visitor<'de> for &mut Places<'_> {
+    impl<'de> Visitor<'de> for &mut FieldPositions<'_> {
         type Value = ();
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -195,28 +195,28 @@ mod tests {
     #[test]
     fn complaints_stand_in_the_order_of_the_document() {
         let body = br#"{"metadata":{"name":"st","foo":1},"dta":{"a":"b"},"data":{"a":"1","a":"2"}}"#;
-        let told = vec![
+        let errors = vec![
             "duplicate field \"data.a\"".into(),
             "unknown field \"dta\"".into(),
             "unknown field \"metadata.foo\"".into(),
         ];
         assert_eq!(
-            in_document_order(body, told),
+            in_document_order(body, errors),
             ["unknown field \"metadata.foo\"", "unknown field \"dta\"", "duplicate field \"data.a\""]
         );
     }
 
-    /// Not a benchmark, but quadratic work would show: each complaint once searched the whole body.
+    /// The body is large enough that searching it once per error would be noticeably slow.
     #[test]
     fn many_complaints_of_a_long_body_are_few_in_the_end() {
         let members: Vec<String> = (0..20_000).map(|at| format!("\"m{at}\":0,\"m{at}\":0")).collect();
         let body = format!("{{\"{}\":{{{}}}}}", "x".repeat(300), members.join(","));
         let parsed = parse(body.as_bytes()).expect("JSON");
         assert_eq!(parsed.duplicates.len(), crate::limits::COMPLAINTS_MAX);
-        let told = (0..20_000).rev().map(|at| format!("unknown field \"{}.m{at}\"", "x".repeat(300))).collect();
-        let told = in_document_order(body.as_bytes(), told);
-        assert_eq!(told.len(), crate::limits::COMPLAINTS_MAX);
-        assert!(told[1].ends_with(".m1\""), "{}", told[1]);
+        let errors = (0..20_000).rev().map(|at| format!("unknown field \"{}.m{at}\"", "x".repeat(300))).collect();
+        let errors = in_document_order(body.as_bytes(), errors);
+        assert_eq!(errors.len(), crate::limits::COMPLAINTS_MAX);
+        assert!(errors[1].ends_with(".m1\""), "{}", errors[1]);
         let long = format!("{{\"{}\":{{\"a\":0,\"a\":0}}}}", "x".repeat(1_000_000));
         let duplicates = parse(long.as_bytes()).expect("JSON").duplicates;
         assert!(duplicates.len() == 1 && duplicates[0].len() <= crate::limits::PLACE_BYTES_MAX);
@@ -275,7 +275,7 @@ mod tests {
             for bytes in [bytes.as_slice(), text.as_bytes()] {
                 let plain = serde_json::from_slice::<Value>(bytes).ok();
                 let parsed = parse(bytes).ok().map(|parsed| parsed.value);
-                // It reads more: characters that are none.
+                // `parse` also accepts invalid Unicode.
                 prop_assert!(plain.is_none() || parsed == plain, "{:?}", bytes);
             }
         }

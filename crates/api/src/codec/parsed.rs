@@ -1,4 +1,4 @@
-//! A decoded document and the members it had twice. Whatever format it came from; the last of two members counts.
+//! A decoded JSON or YAML document and its duplicate fields. The last duplicate wins.
 use crate::limits::COMPLAINTS_MAX;
 use crate::validation::path::clipped;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
@@ -9,12 +9,12 @@ use std::fmt;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Parsed {
     pub value: Value,
-    /// Paths of members that occur more than once, in the order of the document: `spec.ports[0].name`. The first ones only.
+    /// The paths of the first duplicate fields, in document order: `spec.ports[0].name`.
     pub duplicates: Vec<String>,
 }
 
 impl Parsed {
-    /// What is to be complained of: `duplicate field "spec.replicas"`.
+    /// Returns the strict decoding errors: `duplicate field "spec.replicas"`.
     #[must_use]
     pub fn complaints(&self) -> Vec<String> {
         self.duplicates.iter().map(|path| format!("duplicate field \"{path}\"")).collect()
@@ -23,40 +23,42 @@ impl Parsed {
 
 impl<'de> Deserialize<'de> for Parsed {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Part { levels: usize::MAX, unbroken: None }.deserialize(deserializer).map(Part::named)
+        ValueSeed { levels: usize::MAX, until_restart: None }.deserialize(deserializer).map(ValueSeed::into_document)
     }
 }
 
-/// A JSON document of so many levels, for a deserializer of `serde_json`: that reads 128 at once, so deeper parts are read anew.
-pub struct Deep {
+/// Deserializes JSON up to `levels` deep. `serde_json` stops at 128 levels, so deeper values get a new deserializer.
+pub struct DocumentSeed {
     pub levels: usize,
 }
 
-impl<'de> DeserializeSeed<'de> for Deep {
+impl<'de> DeserializeSeed<'de> for DocumentSeed {
     type Value = Parsed;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Parsed, D::Error> {
-        Part { levels: self.levels, unbroken: Some(UNBROKEN) }.deserialize(deserializer).map(Part::named)
+        ValueSeed { levels: self.levels, until_restart: Some(LEVELS_PER_DESERIALIZER) }
+            .deserialize(deserializer)
+            .map(ValueSeed::into_document)
     }
 }
 
-/// Levels that are read before the rest is taken as a text: fewer than the reader takes at once.
-const UNBROKEN: usize = 100;
+/// The levels read with one deserializer; below the limit of `serde_json`.
+const LEVELS_PER_DESERIALIZER: usize = 100;
 
-/// A part of a document; its duplicates are named from here: `.a[1].b`.
-struct Node(Parsed);
+/// A nested value. Its duplicates have relative paths: `.a[1].b`.
+struct ParsedValue(Parsed);
 
-/// How a part is read.
+/// Deserializes a nested value.
 #[derive(Clone, Copy)]
-struct Part {
-    /// Levels that it may have.
+struct ValueSeed {
+    /// The remaining levels.
     levels: usize,
-    /// Levels until the rest is taken as a text; `None`: never.
-    unbroken: Option<usize>,
+    /// The levels left until a new deserializer is needed; `None` means never.
+    until_restart: Option<usize>,
 }
 
-impl Part {
-    fn named(mut node: Node) -> Parsed {
+impl ValueSeed {
+    fn into_document(mut node: ParsedValue) -> Parsed {
         for path in &mut node.0.duplicates {
             if path.starts_with('.') {
                 path.remove(0);
@@ -65,95 +67,98 @@ impl Part {
         node.0
     }
 
-    /// How the parts of this one are read.
+    /// Returns the seed for this value's children.
     fn inner<E: serde::de::Error>(self) -> Result<Self, E> {
         let levels = self.levels.checked_sub(1).ok_or_else(|| E::custom("exceeded max depth"))?;
-        Ok(Self { levels, unbroken: self.unbroken.map(|left| left.saturating_sub(1)) })
+        Ok(Self { levels, until_restart: self.until_restart.map(|left| left.saturating_sub(1)) })
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Part {
-    type Value = Node;
+impl<'de> DeserializeSeed<'de> for ValueSeed {
+    type Value = ParsedValue;
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Node, D::Error> {
-        if self.unbroken != Some(0) {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<ParsedValue, D::Error> {
+        if self.until_restart != Some(0) {
             return deserializer.deserialize_any(self);
         }
         let rest = <&RawValue>::deserialize(deserializer)?;
         let mut deserializer = serde_json::Deserializer::from_str(rest.get());
-        Self { unbroken: Some(UNBROKEN), ..self }.deserialize(&mut deserializer).map_err(D::Error::custom)
+        Self { until_restart: Some(LEVELS_PER_DESERIALIZER), ..self }
+            .deserialize(&mut deserializer)
+            .map_err(D::Error::custom)
     }
 }
 
-fn leaf(value: Value) -> Node {
-    Node(Parsed { value, duplicates: Vec::new() })
+fn leaf(value: Value) -> ParsedValue {
+    ParsedValue(Parsed { value, duplicates: Vec::new() })
 }
 
-impl<'de> Visitor<'de> for Part {
-    type Value = Node;
+impl<'de> Visitor<'de> for ValueSeed {
+    type Value = ParsedValue;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a JSON value")
     }
 
-    fn visit_bool<E>(self, value: bool) -> Result<Node, E> {
+    fn visit_bool<E>(self, value: bool) -> Result<ParsedValue, E> {
         Ok(leaf(Value::Bool(value)))
     }
 
-    fn visit_i64<E>(self, value: i64) -> Result<Node, E> {
+    fn visit_i64<E>(self, value: i64) -> Result<ParsedValue, E> {
         Ok(leaf(value.into()))
     }
 
-    fn visit_u64<E>(self, value: u64) -> Result<Node, E> {
+    fn visit_u64<E>(self, value: u64) -> Result<ParsedValue, E> {
         Ok(leaf(value.into()))
     }
 
-    fn visit_f64<E>(self, value: f64) -> Result<Node, E> {
+    fn visit_f64<E>(self, value: f64) -> Result<ParsedValue, E> {
         Ok(leaf(Number::from_f64(value).map_or(Value::Null, Value::Number)))
     }
 
-    fn visit_str<E>(self, value: &str) -> Result<Node, E> {
+    fn visit_str<E>(self, value: &str) -> Result<ParsedValue, E> {
         Ok(leaf(value.into()))
     }
 
-    fn visit_string<E>(self, value: String) -> Result<Node, E> {
+    fn visit_string<E>(self, value: String) -> Result<ParsedValue, E> {
         Ok(leaf(value.into()))
     }
 
-    fn visit_unit<E>(self) -> Result<Node, E> {
+    fn visit_unit<E>(self) -> Result<ParsedValue, E> {
         Ok(leaf(Value::Null))
     }
 
-    fn visit_none<E>(self) -> Result<Node, E> {
+    fn visit_none<E>(self) -> Result<ParsedValue, E> {
         Ok(leaf(Value::Null))
     }
 
-    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Node, D::Error> {
+    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<ParsedValue, D::Error> {
         self.deserialize(deserializer)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Node, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<ParsedValue, A::Error> {
         let (inner, mut items, mut duplicates) = (self.inner()?, Vec::new(), Vec::new());
-        while let Some(Node(item)) = list.next_element_seed(inner)? {
+        while let Some(ParsedValue(item)) = list.next_element_seed(inner)? {
             let at = items.len();
-            let room = COMPLAINTS_MAX - duplicates.len();
-            duplicates.extend(item.duplicates.into_iter().take(room).map(|path| clipped(format!("[{at}]{path}"))));
+            let capacity = COMPLAINTS_MAX - duplicates.len();
+            duplicates.extend(item.duplicates.into_iter().take(capacity).map(|path| clipped(format!("[{at}]{path}"))));
             items.push(item.value);
         }
-        Ok(Node(Parsed { value: Value::Array(items), duplicates }))
+        Ok(ParsedValue(Parsed { value: Value::Array(items), duplicates }))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Node, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ParsedValue, A::Error> {
         let (inner, mut members, mut duplicates) = (self.inner()?, Map::new(), Vec::new());
         while let Some(name) = map.next_key::<String>()? {
-            let Node(member) = map.next_value_seed(inner)?;
-            let room = COMPLAINTS_MAX - duplicates.len();
-            duplicates.extend(member.duplicates.into_iter().take(room).map(|path| clipped(format!(".{name}{path}"))));
+            let ParsedValue(member) = map.next_value_seed(inner)?;
+            let capacity = COMPLAINTS_MAX - duplicates.len();
+            duplicates
+                .extend(member.duplicates.into_iter().take(capacity).map(|path| clipped(format!(".{name}{path}"))));
             if members.contains_key(&name) && duplicates.len() < COMPLAINTS_MAX {
                 duplicates.push(clipped(format!(".{name}")));
             }
             members.insert(name, member.value);
         }
-        Ok(Node(Parsed { value: Value::Object(members), duplicates }))
+        Ok(ParsedValue(Parsed { value: Value::Object(members), duplicates }))
     }
 }

@@ -1,9 +1,9 @@
-//! Protobuf bodies into the JSON they stand for, by the table of fields (`schema::structure`), and back (`encode`). It knows no request.
+//! Decodes protobuf bodies to JSON, using the field table (`schema::structure`). `encode` does the reverse.
 //!
-//! The envelope is `k8s\0` and a `runtime.Unknown` {1 typeMeta {1 apiVersion, 2 kind}, 2 raw}; messages are proto2 as Kubernetes
-//! generates them: a scalar that is no pointer is always written, so a zero is dropped unless the table says that it means something.
+//! The envelope is `k8s\0` and a `runtime.Unknown` {1 typeMeta {1 apiVersion, 2 kind}, 2 raw}. Messages are proto2.
+//! Kubernetes always writes non-pointer scalars, so a zero is dropped unless the table marks it as significant.
 use crate::codec::protobuf::envelope::{MAGIC, SCHEMA, is_marker, of_kind};
-use crate::codec::protobuf::wire::{Fault, Item, Payload, items};
+use crate::codec::protobuf::wire::{DecodeError, Payload, WireField, items};
 use crate::format::base64;
 use crate::limits::{PROTOBUF_DEPTH_MAX, PROTOBUF_VALUES_MAX};
 use crate::quantity;
@@ -18,55 +18,55 @@ pub(crate) mod reverse_writer;
 mod tree;
 mod wire;
 
-/// The object in a protobuf body, with apiVersion and kind.
+/// Decodes the object in a protobuf body, including apiVersion and kind.
 ///
 /// # Errors
-/// 400 if the bytes are no envelope, name an unknown kind, or are damaged.
+/// 400 if the envelope is missing, the kind is unknown or the message is malformed.
 pub fn parse(bytes: &[u8]) -> Result<Value, Status> {
-    let Unknown { api_version, kind, raw } = opened(bytes)?;
+    let Unknown { api_version, kind, raw } = decode_envelope(bytes)?;
     let message = of_kind(&api_version, &kind)
-        .ok_or_else(|| bad(&format!("no kind {kind:?} is known in version {api_version:?}")))?;
+        .ok_or_else(|| malformed(&format!("no kind {kind:?} is known in version {api_version:?}")))?;
     let mut members = members(message, raw)?;
     members.insert("apiVersion".into(), api_version.into());
     members.insert("kind".into(), kind.into());
     Ok(Value::Object(members))
 }
 
-fn bad(why: &str) -> Status {
+fn malformed(why: &str) -> Status {
     Status::bad_request(format!("the protobuf body cannot be read: {why}"))
 }
 
 fn members(message: &'static Message, raw: &[u8]) -> Result<Map<String, Value>, Status> {
     let mut decoder = Decoder { values: 0 };
-    decoder.message(message, raw, PROTOBUF_DEPTH_MAX).map_err(|fault| bad(fault.text()))
+    decoder.message(message, raw, PROTOBUF_DEPTH_MAX).map_err(|error| malformed(error.text()))
 }
 
-/// An opened envelope.
+/// A decoded `runtime.Unknown`.
 struct Unknown<'a> {
     api_version: String,
     kind: String,
     raw: &'a [u8],
 }
 
-fn opened(bytes: &[u8]) -> Result<Unknown<'_>, Status> {
-    let envelope = bytes.strip_prefix(MAGIC).ok_or_else(|| bad("it does not begin with k8s"))?;
+fn decode_envelope(bytes: &[u8]) -> Result<Unknown<'_>, Status> {
+    let envelope = bytes.strip_prefix(MAGIC).ok_or_else(|| malformed("it does not begin with k8s"))?;
     let (mut api_version, mut kind, mut raw) = (String::new(), String::new(), &[][..]);
     for item in items(envelope) {
-        match item.map_err(|fault| bad(fault.text()))? {
-            Item { number: 1, payload: Payload::Bytes(inner) } => {
+        match item.map_err(|error| malformed(error.text()))? {
+            WireField { number: 1, payload: Payload::Bytes(inner) } => {
                 for item in items(inner) {
-                    match item.map_err(|fault| bad(fault.text()))? {
-                        Item { number: 1, payload: Payload::Bytes(text) } => {
+                    match item.map_err(|error| malformed(error.text()))? {
+                        WireField { number: 1, payload: Payload::Bytes(text) } => {
                             api_version = String::from_utf8_lossy(text).into_owned()
                         }
-                        Item { number: 2, payload: Payload::Bytes(text) } => {
+                        WireField { number: 2, payload: Payload::Bytes(text) } => {
                             kind = String::from_utf8_lossy(text).into_owned()
                         }
                         _ => {}
                     }
                 }
             }
-            Item { number: 2, payload: Payload::Bytes(inner) } => raw = inner,
+            WireField { number: 2, payload: Payload::Bytes(inner) } => raw = inner,
             _ => {}
         }
     }
@@ -74,20 +74,25 @@ fn opened(bytes: &[u8]) -> Result<Unknown<'_>, Status> {
 }
 
 struct Decoder {
-    /// How many values were made: a few bytes can ask for many.
+    /// The number of values decoded so far. It is limited, because a small body can expand to many values.
     values: usize,
 }
 
 impl Decoder {
-    fn message(&mut self, message: &'static Message, bytes: &[u8], left: usize) -> Result<Map<String, Value>, Fault> {
-        let left = left.checked_sub(1).ok_or(Fault::Depth)?;
+    fn message(
+        &mut self,
+        message: &'static Message,
+        bytes: &[u8],
+        left: usize,
+    ) -> Result<Map<String, Value>, DecodeError> {
+        let left = left.checked_sub(1).ok_or(DecodeError::Depth)?;
         let mut members = Map::new();
         for item in items(bytes) {
-            let Item { number, payload } = item?;
+            let WireField { number, payload } = item?;
             let Some(field) = message.fields.iter().find(|field| field.number == number) else { continue };
             self.values += 1;
             if self.values > PROTOBUF_VALUES_MAX {
-                return Err(Fault::TooMany);
+                return Err(DecodeError::TooMany);
             }
             match field.shape {
                 Shape::One => self.one(field, payload, &mut members, left)?,
@@ -104,7 +109,7 @@ impl Decoder {
         payload: Payload<'_>,
         members: &mut Map<String, Value>,
         left: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), DecodeError> {
         if let (true, Some(inner), Payload::Bytes(bytes)) = (field.name.is_empty(), field.message(), payload) {
             members.extend(self.message(inner, bytes, left)?);
             return Ok(());
@@ -126,20 +131,20 @@ impl Decoder {
         payload: Payload<'_>,
         members: &mut Map<String, Value>,
         left: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), DecodeError> {
         let mut found = Vec::new();
         match (field.kind, payload) {
-            // Numbers may stand packed.
+            // Repeated numbers may be packed.
             (Type::Int32 | Type::Int64 | Type::Bool, Payload::Bytes(packed)) => {
                 for number in wire::varints(packed) {
                     self.values += 1;
                     found.extend(self.value(field.kind, Payload::Number(number?), left)?);
                 }
                 if self.values > PROTOBUF_VALUES_MAX {
-                    return Err(Fault::TooMany);
+                    return Err(DecodeError::TooMany);
                 }
             }
-            // An item that is nothing is still an item.
+            // Keep an empty item as null.
             (kind, payload) => found.push(self.value(kind, payload, left)?.unwrap_or_default()),
         }
         let list = members.entry(field.name).or_insert_with(|| Value::Array(Vec::new()));
@@ -156,13 +161,13 @@ impl Decoder {
         payload: Payload<'_>,
         members: &mut Map<String, Value>,
         left: usize,
-    ) -> Result<(), Fault> {
-        let Payload::Bytes(bytes) = payload else { return Err(Fault::Type) };
+    ) -> Result<(), DecodeError> {
+        let Payload::Bytes(bytes) = payload else { return Err(DecodeError::Type) };
         let (mut key, mut value) = (String::new(), None);
         for item in items(bytes) {
             match item? {
-                Item { number: 1, payload: Payload::Bytes(text) } => key = text_of(text)?,
-                Item { number: 2, payload } => value = self.value(field.kind, payload, left)?,
+                WireField { number: 1, payload: Payload::Bytes(text) } => key = text_of(text)?,
+                WireField { number: 2, payload } => value = self.value(field.kind, payload, left)?,
                 _ => {}
             }
         }
@@ -177,8 +182,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// One value; none if it stands for nothing (a zero time).
-    fn value(&mut self, kind: Type, payload: Payload<'_>, left: usize) -> Result<Option<Value>, Fault> {
+    /// Decodes one value. Returns `None` for a value that means unset, such as a zero time.
+    fn value(&mut self, kind: Type, payload: Payload<'_>, left: usize) -> Result<Option<Value>, DecodeError> {
         Ok(Some(match (kind, payload) {
             (Type::Bool, Payload::Number(number)) => Value::Bool(number != 0),
             // Negative numbers are written as 64 bits in two's complement.
@@ -187,7 +192,7 @@ impl Decoder {
             (Type::String | Type::Duration, Payload::Bytes(text)) => Value::String(text_of(text)?),
             (Type::Bytes, Payload::Bytes(bytes)) => Value::String(base64::encode(bytes)),
             (Type::Message(name), Payload::Bytes(bytes)) => {
-                let inner = message(name).ok_or(Fault::Type)?;
+                let inner = message(name).ok_or(DecodeError::Type)?;
                 Value::Object(self.message(inner, bytes, left)?)
             }
             (Type::Quantity, Payload::Bytes(bytes)) => {
@@ -201,32 +206,32 @@ impl Decoder {
             (Type::Strings, Payload::Bytes(bytes)) => {
                 let mut list = Vec::new();
                 for item in items(bytes) {
-                    if let Item { number: 1, payload: Payload::Bytes(text) } = item? {
+                    if let WireField { number: 1, payload: Payload::Bytes(text) } = item? {
                         list.push(Value::String(text_of(text)?));
                     }
                 }
                 Value::Array(list)
             }
             (Type::SchemaOr(other), Payload::Bytes(bytes)) => self.schema_or(other, bytes, left)?,
-            _ => return Err(Fault::Type),
+            _ => return Err(DecodeError::Type),
         }))
     }
 
     /// JSONSchemaPropsOrArray {1 schema, 2 schemas}, OrBool {1 allows, 2 schema}, OrStringArray {1 schema, 2 strings}.
-    fn schema_or(&mut self, other: &str, bytes: &[u8], left: usize) -> Result<Value, Fault> {
-        let schema = message(SCHEMA).ok_or(Fault::Type)?;
+    fn schema_or(&mut self, other: &str, bytes: &[u8], left: usize) -> Result<Value, DecodeError> {
+        let schema = message(SCHEMA).ok_or(DecodeError::Type)?;
         let (mut one, mut list, mut allows) = (None, Vec::new(), false);
         for item in items(bytes) {
             match (other, item?) {
-                ("bool", Item { number: 1, payload: Payload::Number(flag) }) => allows = flag != 0,
-                ("bool", Item { number: 2, payload: Payload::Bytes(inner) })
-                | (_, Item { number: 1, payload: Payload::Bytes(inner) }) => {
+                ("bool", WireField { number: 1, payload: Payload::Number(flag) }) => allows = flag != 0,
+                ("bool", WireField { number: 2, payload: Payload::Bytes(inner) })
+                | (_, WireField { number: 1, payload: Payload::Bytes(inner) }) => {
                     one = Some(self.message(schema, inner, left)?)
                 }
-                ("array", Item { number: 2, payload: Payload::Bytes(inner) }) => {
+                ("array", WireField { number: 2, payload: Payload::Bytes(inner) }) => {
                     list.push(Value::Object(self.message(schema, inner, left)?));
                 }
-                ("strings", Item { number: 2, payload: Payload::Bytes(text) }) => {
+                ("strings", WireField { number: 2, payload: Payload::Bytes(text) }) => {
                     list.push(Value::String(text_of(text)?))
                 }
                 _ => {}
@@ -242,11 +247,11 @@ impl Decoder {
 
 fn is_zero(field: &Field, value: &Value) -> bool {
     match value {
-        // It stands there as text, which is not empty: the default of a schema may be 0.
+        // The value was sent as non-empty JSON text. For example, a schema's default may be 0.
         _ if field.kind == Type::Any => false,
-        // `additionalProperties: false` says something.
+        // `additionalProperties: false` differs from unset.
         Value::Bool(flag) => !flag && field.kind == Type::Bool,
-        // Zero is a port nobody means; every other number-or-text is a pointer, whose zero counts.
+        // A zero `targetPort` means unset. Every other IntOrString is a pointer, so its zero is significant.
         Value::Number(number) => {
             number.as_f64() == Some(0.0) && (field.kind != Type::IntOrString || field.name == "targetPort")
         }
@@ -255,47 +260,47 @@ fn is_zero(field: &Field, value: &Value) -> bool {
     }
 }
 
-fn text_of(bytes: &[u8]) -> Result<String, Fault> {
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| Fault::Text)
+fn text_of(bytes: &[u8]) -> Result<String, DecodeError> {
+    std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| DecodeError::Text)
 }
 
-fn first_text(bytes: &[u8]) -> Result<String, Fault> {
+fn first_text(bytes: &[u8]) -> Result<String, DecodeError> {
     let mut text = String::new();
     for item in items(bytes) {
-        if let Item { number: 1, payload: Payload::Bytes(inner) } = item? {
+        if let WireField { number: 1, payload: Payload::Bytes(inner) } = item? {
             text = text_of(inner)?;
         }
     }
     Ok(text)
 }
 
-fn int_or_string(bytes: &[u8]) -> Result<Value, Fault> {
+fn int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
     let (mut is_text, mut number, mut text) = (false, 0, String::new());
     for item in items(bytes) {
         match item? {
-            Item { number: 1, payload: Payload::Number(kind) } => is_text = kind == 1,
-            Item { number: 2, payload: Payload::Number(value) } => number = value.cast_signed(),
-            Item { number: 3, payload: Payload::Bytes(value) } => text = text_of(value)?,
+            WireField { number: 1, payload: Payload::Number(kind) } => is_text = kind == 1,
+            WireField { number: 2, payload: Payload::Number(value) } => number = value.cast_signed(),
+            WireField { number: 3, payload: Payload::Bytes(value) } => text = text_of(value)?,
             _ => {}
         }
     }
     Ok(if is_text { Value::String(text) } else { Value::from(number) })
 }
 
-/// {1 seconds, 2 nanos}; an empty message is no time.
-fn time(bytes: &[u8], micro: bool) -> Result<Option<Value>, Fault> {
+/// Decodes {1 seconds, 2 nanos}. An empty message means unset.
+fn time(bytes: &[u8], micro: bool) -> Result<Option<Value>, DecodeError> {
     let (mut seconds, mut nanos) = (0, 0);
     for item in items(bytes) {
         match item? {
-            Item { number: 1, payload: Payload::Number(value) } => seconds = value.cast_signed(),
-            Item { number: 2, payload: Payload::Number(value) } => nanos = value.cast_signed(),
+            WireField { number: 1, payload: Payload::Number(value) } => seconds = value.cast_signed(),
+            WireField { number: 2, payload: Payload::Number(value) } => nanos = value.cast_signed(),
             _ => {}
         }
     }
     if bytes.is_empty() {
         return Ok(None);
     }
-    let stamp = jiff::Timestamp::from_second(seconds).map_err(|_| Fault::Time)?;
+    let stamp = jiff::Timestamp::from_second(seconds).map_err(|_| DecodeError::Time)?;
     let mut text = stamp.to_string();
     if micro {
         text = format!("{}.{:06}Z", text.trim_end_matches('Z'), nanos.rem_euclid(1_000_000_000) / 1_000);
@@ -303,25 +308,25 @@ fn time(bytes: &[u8], micro: bool) -> Result<Option<Value>, Fault> {
     Ok(Some(Value::String(text)))
 }
 
-/// {1 raw}: JSON text, or an object in an envelope of its own.
-fn any(bytes: &[u8]) -> Result<Option<Value>, Fault> {
+/// Decodes {1 raw}, which holds JSON text.
+fn any(bytes: &[u8]) -> Result<Option<Value>, DecodeError> {
     let mut raw = &[][..];
     for item in items(bytes) {
-        if let Item { number: 1, payload: Payload::Bytes(inner) } = item? {
+        if let WireField { number: 1, payload: Payload::Bytes(inner) } = item? {
             raw = inner;
         }
     }
     if raw.is_empty() {
         return Ok(None);
     }
-    serde_json::from_slice(raw).map(Some).map_err(|_| Fault::Json)
+    serde_json::from_slice(raw).map(Some).map_err(|_| DecodeError::Json)
 }
 
-/// What an envelope holds, read as a message by name: messages that are no kind can be tried too.
+/// Decodes an envelope as the named message, so that tests can use messages that are not kinds.
 #[cfg(test)]
 fn read_as(name: &str, bytes: &[u8]) -> Result<Value, Status> {
-    let message = message(name).ok_or_else(|| bad("unknown"))?;
-    members(message, opened(bytes)?.raw).map(Value::Object)
+    let message = message(name).ok_or_else(|| malformed("unknown"))?;
+    members(message, decode_envelope(bytes)?.raw).map(Value::Object)
 }
 
 #[cfg(test)]

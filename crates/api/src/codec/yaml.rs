@@ -1,4 +1,4 @@
-//! YAML bodies, read as the JSON they stand for, and values printed as YAML. One document only.
+//! Converts between YAML and JSON values. Only the first document of a stream is read.
 mod lines;
 
 pub use lines::twice;
@@ -13,7 +13,7 @@ use serde_json::Value;
 /// # Errors
 /// 400 if `bytes` are not one YAML document, or nest too deeply.
 pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
-    // JSON is YAML, programs send it under that name, and it is read in a tenth of the time. What is amiss is told in the words of YAML.
+    // Clients often send JSON as YAML, and the JSON parser is ten times faster. Errors still come from the YAML parser.
     if bytes.trim_ascii_start().starts_with(b"{")
         && let Ok(parsed) = json::read(bytes)
         && parsed.duplicates.is_empty()
@@ -39,7 +39,7 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
     if depth::readable(&parsed.value) { Ok(parsed) } else { Err(bad("it nests too deeply".into())) }
 }
 
-/// The first document of a stream of them: as Go's reader does, the others are not looked at.
+/// Returns the first document of a stream. Go's decoder also ignores the others.
 fn first_document(text: &str) -> &str {
     let mark = |line: &str, mark: &str| {
         line.strip_prefix(mark).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t']))

@@ -1,27 +1,27 @@
-//! Which flow schema a request belongs to. It is asked schema by schema, in the order of their precedence.
+//! Matches a request against a FlowSchema. The caller tries the schemas in order of precedence.
 use crate::authorization::AuthorizationAttributes;
 use serde_json::Value;
 
-/// A schema, ready to be asked.
+/// A parsed FlowSchema.
 #[derive(Clone, Debug)]
 pub struct FlowSchema {
     pub name: String,
-    /// Lower comes first; of equals the lower name.
+    /// The lower value is tried first; ties are broken by name.
     pub precedence: i64,
-    /// The level its requests are of.
+    /// The priority level of matching requests.
     pub level: String,
-    rules: Vec<Rule>,
+    rules: Vec<RulesWithSubjects>,
 }
 
-type Words = Vec<Box<str>>;
+type Patterns = Vec<Box<str>>;
 
-/// A PolicyRulesWithSubjects, read once so that a request compares only words.
+/// A PolicyRulesWithSubjects, parsed once so that matching only compares strings.
 #[derive(Clone, Debug)]
-struct Rule {
+struct RulesWithSubjects {
     subjects: Vec<Subject>,
     resources: Vec<ResourceRule>,
     /// Verbs and URLs of each non-resource rule.
-    paths: Vec<(Words, Words)>,
+    paths: Vec<(Patterns, Patterns)>,
 }
 
 #[derive(Clone, Debug)]
@@ -33,14 +33,14 @@ enum Subject {
 
 #[derive(Clone, Debug)]
 struct ResourceRule {
-    verbs: Words,
-    groups: Words,
-    resources: Words,
-    namespaces: Words,
+    verbs: Patterns,
+    groups: Patterns,
+    resources: Patterns,
+    namespaces: Patterns,
     cluster_scope: bool,
 }
 
-/// Who asks.
+/// The user who sent the request.
 #[derive(Clone, Copy, Debug)]
 pub struct Who<'a> {
     pub user: &'a str,
@@ -48,7 +48,7 @@ pub struct Who<'a> {
 }
 
 impl FlowSchema {
-    /// Of a FlowSchema.
+    /// Parses a FlowSchema object.
     #[must_use]
     pub fn of(schema: &Value) -> Self {
         let (meta, spec) = (&schema["metadata"], &schema["spec"]);
@@ -57,18 +57,18 @@ impl FlowSchema {
             name: text(&meta["name"]),
             precedence: spec["matchingPrecedence"].as_i64().unwrap_or(i64::MAX),
             level: text(&spec["priorityLevelConfiguration"]["name"]),
-            rules: items(&spec["rules"]).map(Rule::of).collect(),
+            rules: items(&spec["rules"]).map(RulesWithSubjects::of).collect(),
         }
     }
 
-    /// Whether what `who` attempts belongs to it.
+    /// Whether any rule matches the user and the request.
     #[must_use]
     pub fn takes(&self, who: Who<'_>, attempt: &AuthorizationAttributes<'_>) -> bool {
         self.rules.iter().any(|rule| rule.subjects.iter().any(|subject| subject.is(who)) && rule.covers(attempt))
     }
 }
 
-impl Rule {
+impl RulesWithSubjects {
     fn of(rule: &Value) -> Self {
         let path = |rule: &Value| (words(&rule["verbs"]), words(&rule["nonResourceURLs"]));
         Self {
@@ -143,7 +143,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn words(list: &Value) -> Words {
+fn words(list: &Value) -> Patterns {
     items(list).filter_map(Value::as_str).map(Into::into).collect()
 }
 

@@ -1,4 +1,4 @@
-//! The schemas of every cluster are valid, and requests find theirs as in Kubernetes.
+//! Tests that the default flow schemas are valid and classify requests as Kubernetes does.
 use super::{FlowSchema, LEVELS, SCHEMAS, Who, objects};
 use crate::authorization::AuthorizationAttributes;
 use crate::kinds::registry::KindRegistry;

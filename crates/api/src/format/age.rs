@@ -1,4 +1,4 @@
-//! How long ago, in the few characters a table has room for. It is given both times.
+//! Formats ages for tables (Kubernetes: `duration.HumanDuration`).
 use crate::revision::Millis;
 
 /// `5s`, `3m12s`, `45m`, `7h30m`, `3d4h`, `2y17d`: as kubectl prints ages.
@@ -10,7 +10,7 @@ pub fn since(then: Millis, now: Millis) -> String {
     between(now.0.saturating_sub(then.0))
 }
 
-/// A duration in milliseconds, printed so.
+/// Formats a duration in milliseconds like [`since`].
 #[must_use]
 pub fn between(milliseconds: u64) -> String {
     let seconds = milliseconds / 1_000;

@@ -1,6 +1,6 @@
-//! Base64 with padding (RFC 4648, section 4), as JSON carries bytes. It accepts nothing else.
+//! Base64 with padding (RFC 4648, section 4), the encoding of byte fields in JSON.
 
-const SIGNS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 #[must_use]
 pub fn encode(bytes: &[u8]) -> String {
@@ -8,14 +8,14 @@ pub fn encode(bytes: &[u8]) -> String {
     for chunk in bytes.chunks(3) {
         let group = chunk.iter().enumerate().fold(0_u32, |sum, (at, byte)| sum | u32::from(*byte) << (16 - 8 * at));
         for at in 0..4 {
-            let sign = SIGNS[(group >> (18 - 6 * at) & 63) as usize];
+            let sign = ALPHABET[(group >> (18 - 6 * at) & 63) as usize];
             out.push(if at <= chunk.len() { char::from(sign) } else { '=' });
         }
     }
     out
 }
 
-/// Nothing if `text` is not base64; line breaks are let pass, as Go does.
+/// Returns `None` if `text` is not base64. Line breaks are ignored, as in Go.
 #[must_use]
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let signs: Vec<u8> = text.bytes().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect();
@@ -32,7 +32,7 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
         let own = if last { 4 - padding } else { 4 };
         let mut group = 0_u32;
         for (place, sign) in chunk.iter().enumerate() {
-            let six = if place < own { SIGNS.iter().position(|known| known == sign)? } else { 0 };
+            let six = if place < own { ALPHABET.iter().position(|known| known == sign)? } else { 0 };
             group |= u32::try_from(six).ok()? << (18 - 6 * place);
         }
         out.extend_from_slice(&group.to_be_bytes()[1..own]);

@@ -1,4 +1,4 @@
-//! Durations as Go writes and reads them, for what users give so: `timeout=1m30s`, `@every 1h`. It knows no clock.
+//! Parses Go durations, as in `timeout=1m30s` and `@every 1h`.
 use std::time::Duration;
 
 const UNITS: [(&str, f64); 8] =
@@ -6,10 +6,10 @@ const UNITS: [(&str, f64); 8] =
 /// Go counts nanoseconds in 63 bits.
 const NANOS_END: f64 = 9.2e18;
 
-/// Nanoseconds of a duration as Go's `time.ParseDuration` reads it: `1h30m`, `-1.5s`, `0`.
+/// Parses `1h30m`, `-1.5s` or `0` to nanoseconds, like Go's `time.ParseDuration`.
 ///
 /// # Errors
-/// In Go's words.
+/// Go's message.
 pub fn nanos(text: &str) -> Result<i64, String> {
     let invalid = || format!("invalid duration {text:?}");
     let negative = text.starts_with('-');

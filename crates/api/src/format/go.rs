@@ -1,7 +1,7 @@
-//! How Go prints what Kubernetes' messages show: they are compared byte by byte. It decides nothing.
+//! Formats values as Go's `fmt` does, so that messages equal Kubernetes' byte for byte.
 use serde_json::Value;
 
-/// The text as `%q` prints it: in quotes, and what cannot be printed by its number.
+/// Formats like `%q`: in quotes, with unprintable characters escaped.
 #[must_use]
 pub fn quoted(text: &str) -> String {
     use std::fmt::Write as _;
@@ -25,7 +25,7 @@ pub fn quoted(text: &str) -> String {
             continue;
         }
         let code = u32::from(c);
-        // Writing to a text does not fail.
+        // Writing to a String cannot fail.
         let _ = match c {
             '\u{0}'..='\u{1f}' | '\u{7f}' => write!(out, "\\x{code:02x}"),
             _ if c.is_control() || (c.is_whitespace() && c != ' ') => write!(out, "\\u{code:04x}"),
@@ -36,7 +36,7 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
-/// The value as `%v` prints what Go reads of it: `map[a:[1 <nil>]]`.
+/// Formats decoded JSON like `%v`: `map[a:[1 <nil>]]`.
 #[must_use]
 pub fn plain(value: &Value) -> String {
     let joined = |parts: Vec<String>| parts.join(" ");

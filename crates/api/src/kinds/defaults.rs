@@ -1,7 +1,7 @@
-//! How a default is written: only where nothing is. It never replaces a value.
+//! Helpers for setting defaults. They never replace a value that is set.
 use serde_json::{Map, Value};
 
-/// Writes `default` if the object has no such member (or null).
+/// Sets the field to `default` if it is missing, null or an empty string.
 pub(crate) fn set(value: &mut Value, member: &str, default: Value) {
     if let Some(members) = value.as_object_mut()
         && members.get(member).is_none_or(|present| present.is_null() || (present == "" && default.is_string()))
@@ -14,7 +14,8 @@ pub(crate) fn is_missing(value: &Value, member: &str) -> bool {
     value.get(member).is_none_or(Value::is_null)
 }
 
-/// The member as an object, made if it is missing. If `value` is no object, `value` itself: there is nothing to fill then.
+/// Returns the field as an object, creating it if needed. If `value` is not an object, returns `value`, on which
+/// defaults have no effect.
 pub(crate) fn object_mut<'a>(value: &'a mut Value, member: &str) -> &'a mut Value {
     if !value.is_object() {
         return value;
@@ -26,7 +27,7 @@ pub(crate) fn object_mut<'a>(value: &'a mut Value, member: &str) -> &'a mut Valu
     inner
 }
 
-/// The items of a list, none if there is no such list.
+/// Iterates over a list field, which may be missing.
 pub(crate) fn items_mut<'a>(value: &'a mut Value, member: &str) -> impl Iterator<Item = &'a mut Value> {
     value.get_mut(member).and_then(Value::as_array_mut).into_iter().flatten()
 }

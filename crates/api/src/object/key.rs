@@ -1,4 +1,4 @@
-//! Where an object lives: resource, namespace, name. A key says nothing of the object's shape.
+//! The key of an object: resource, namespace and name.
 use std::fmt;
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 pub struct Key {
     /// Plural and group: `pods`, `deployments.apps`. Versions of one resource share it.
     pub resource: Arc<str>,
-    /// Empty for what is cluster-scoped.
+    /// Empty for cluster-scoped objects.
     pub namespace: Arc<str>,
     pub name: Arc<str>,
 }

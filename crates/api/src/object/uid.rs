@@ -1,4 +1,4 @@
-//! Identities of objects. They are made by the fold, from the place in the log; nothing here draws one.
+//! Object UIDs. The fold derives them from the log position; they are not random.
 
 /// A 128-bit identity, printed as a UUID (RFC 9562, version 8: derived from the log position).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -1,11 +1,11 @@
-//! The OpenAPI v2 document in protobuf, as gnostic's `OpenAPIv2.proto` has it: a table of members by JSON name and number, and one walk.
-//! It knows what our document holds, not all that a document may.
-use crate::codec::protobuf::reverse_writer::Back;
+//! Encodes the OpenAPI v2 document as protobuf (gnostic's `OpenAPIv2.proto`), using tables of JSON names and field
+//! numbers. Only the fields in Rutter's document are supported.
+use crate::codec::protobuf::reverse_writer::ReverseWriter;
 use serde_json::Value;
 
-/// How a member is written.
+/// How a field is encoded.
 #[derive(Clone, Copy)]
-enum Rule {
+enum Encoding {
     Text,
     Flag,
     Int,
@@ -14,118 +14,118 @@ enum Rule {
     /// {2 yaml}: any value as text; JSON is YAML.
     Any,
     Anys,
-    One(&'static [Member]),
-    /// {1} once more around it: `TypeItem`, `ItemsItem`.
-    Wrapped(&'static Rule),
+    One(&'static [GnosticField]),
+    /// The value inside a wrapper message {1}: `TypeItem`, `ItemsItem`.
+    Wrapped(&'static Encoding),
     /// {`at`: repeated {1 name, 2 value}}.
-    Named(u32, &'static Rule),
+    Named(u32, &'static Encoding),
     /// {1 schema} or {2 boolean}.
     SchemaOrFlag,
-    /// Cases of messages that are one of several, each within the one before.
-    Case(&'static [u32], &'static Rule),
+    /// Nested `oneof` cases, by field number, outermost first.
+    Case(&'static [u32], &'static Encoding),
     Parameters,
 }
 
-struct Member {
+struct GnosticField {
     name: &'static str,
     number: u32,
-    rule: Rule,
+    rule: Encoding,
 }
 
-const fn member(name: &'static str, number: u32, rule: Rule) -> Member {
-    Member { name, number, rule }
+const fn member(name: &'static str, number: u32, rule: Encoding) -> GnosticField {
+    GnosticField { name, number, rule }
 }
 
-/// Where members that begin with `x-` stand: {1 name, 2 Any} each.
+/// Marks the field for vendor extensions (`x-...`), each encoded as {1 name, 2 Any}.
 const VENDOR: &str = "x-";
 
-static DOCUMENT: [Member; 4] = [
-    member("swagger", 1, Rule::Text),
-    member("info", 2, Rule::One(&INFO)),
-    member("paths", 8, Rule::Named(2, &Rule::One(&PATH))),
-    member("definitions", 9, Rule::Named(1, &Rule::One(&SCHEMA))),
+static DOCUMENT: [GnosticField; 4] = [
+    member("swagger", 1, Encoding::Text),
+    member("info", 2, Encoding::One(&INFO)),
+    member("paths", 8, Encoding::Named(2, &Encoding::One(&PATH))),
+    member("definitions", 9, Encoding::Named(1, &Encoding::One(&SCHEMA))),
 ];
-static INFO: [Member; 2] = [member("title", 1, Rule::Text), member("version", 2, Rule::Text)];
-static PATH: [Member; 6] = [
-    member("get", 2, Rule::One(&OPERATION)),
-    member("put", 3, Rule::One(&OPERATION)),
-    member("post", 4, Rule::One(&OPERATION)),
-    member("delete", 5, Rule::One(&OPERATION)),
-    member("patch", 8, Rule::One(&OPERATION)),
-    member("parameters", 9, Rule::Parameters),
+static INFO: [GnosticField; 2] = [member("title", 1, Encoding::Text), member("version", 2, Encoding::Text)];
+static PATH: [GnosticField; 6] = [
+    member("get", 2, Encoding::One(&OPERATION)),
+    member("put", 3, Encoding::One(&OPERATION)),
+    member("post", 4, Encoding::One(&OPERATION)),
+    member("delete", 5, Encoding::One(&OPERATION)),
+    member("patch", 8, Encoding::One(&OPERATION)),
+    member("parameters", 9, Encoding::Parameters),
 ];
-static OPERATION: [Member; 9] = [
-    member("tags", 1, Rule::Texts),
-    member("description", 3, Rule::Text),
-    member("operationId", 5, Rule::Text),
-    member("produces", 6, Rule::Texts),
-    member("consumes", 7, Rule::Texts),
-    member("parameters", 8, Rule::Parameters),
-    member("responses", 9, Rule::Named(1, &Rule::Case(&[1], &Rule::One(&RESPONSE)))),
-    member("schemes", 10, Rule::Texts),
-    member(VENDOR, 13, Rule::Any),
+static OPERATION: [GnosticField; 9] = [
+    member("tags", 1, Encoding::Texts),
+    member("description", 3, Encoding::Text),
+    member("operationId", 5, Encoding::Text),
+    member("produces", 6, Encoding::Texts),
+    member("consumes", 7, Encoding::Texts),
+    member("parameters", 8, Encoding::Parameters),
+    member("responses", 9, Encoding::Named(1, &Encoding::Case(&[1], &Encoding::One(&RESPONSE)))),
+    member("schemes", 10, Encoding::Texts),
+    member(VENDOR, 13, Encoding::Any),
 ];
-static RESPONSE: [Member; 2] =
-    [member("description", 1, Rule::Text), member("schema", 2, Rule::Case(&[1], &Rule::One(&SCHEMA)))];
-static BODY: [Member; 5] = [
-    member("description", 1, Rule::Text),
-    member("name", 2, Rule::Text),
-    member("in", 3, Rule::Text),
-    member("required", 4, Rule::Flag),
-    member("schema", 5, Rule::One(&SCHEMA)),
+static RESPONSE: [GnosticField; 2] =
+    [member("description", 1, Encoding::Text), member("schema", 2, Encoding::Case(&[1], &Encoding::One(&SCHEMA)))];
+static BODY: [GnosticField; 5] = [
+    member("description", 1, Encoding::Text),
+    member("name", 2, Encoding::Text),
+    member("in", 3, Encoding::Text),
+    member("required", 4, Encoding::Flag),
+    member("schema", 5, Encoding::One(&SCHEMA)),
 ];
-static QUERY: [Member; 6] = [
-    member("required", 1, Rule::Flag),
-    member("in", 2, Rule::Text),
-    member("description", 3, Rule::Text),
-    member("name", 4, Rule::Text),
-    member("type", 6, Rule::Text),
-    member("uniqueItems", 20, Rule::Flag),
+static QUERY: [GnosticField; 6] = [
+    member("required", 1, Encoding::Flag),
+    member("in", 2, Encoding::Text),
+    member("description", 3, Encoding::Text),
+    member("name", 4, Encoding::Text),
+    member("type", 6, Encoding::Text),
+    member("uniqueItems", 20, Encoding::Flag),
 ];
-static PLACE: [Member; 6] = [
-    member("required", 1, Rule::Flag),
-    member("in", 2, Rule::Text),
-    member("description", 3, Rule::Text),
-    member("name", 4, Rule::Text),
-    member("type", 5, Rule::Text),
-    member("uniqueItems", 19, Rule::Flag),
+static PATH_PARAMETER: [GnosticField; 6] = [
+    member("required", 1, Encoding::Flag),
+    member("in", 2, Encoding::Text),
+    member("description", 3, Encoding::Text),
+    member("name", 4, Encoding::Text),
+    member("type", 5, Encoding::Text),
+    member("uniqueItems", 19, Encoding::Flag),
 ];
-static SCHEMA: [Member; 25] = [
-    member("$ref", 1, Rule::Text),
-    member("format", 2, Rule::Text),
-    member("title", 3, Rule::Text),
-    member("description", 4, Rule::Text),
-    member("default", 5, Rule::Any),
-    member("multipleOf", 6, Rule::Double),
-    member("maximum", 7, Rule::Double),
-    member("exclusiveMaximum", 8, Rule::Flag),
-    member("minimum", 9, Rule::Double),
-    member("exclusiveMinimum", 10, Rule::Flag),
-    member("maxLength", 11, Rule::Int),
-    member("minLength", 12, Rule::Int),
-    member("pattern", 13, Rule::Text),
-    member("maxItems", 14, Rule::Int),
-    member("minItems", 15, Rule::Int),
-    member("uniqueItems", 16, Rule::Flag),
-    member("maxProperties", 17, Rule::Int),
-    member("minProperties", 18, Rule::Int),
-    member("required", 19, Rule::Texts),
-    member("enum", 20, Rule::Anys),
-    member("additionalProperties", 21, Rule::SchemaOrFlag),
-    member("type", 22, Rule::Wrapped(&Rule::Text)),
-    member("items", 23, Rule::Wrapped(&Rule::One(&SCHEMA))),
-    member("properties", 25, Rule::Named(1, &Rule::One(&SCHEMA))),
-    member(VENDOR, 31, Rule::Any),
+static SCHEMA: [GnosticField; 25] = [
+    member("$ref", 1, Encoding::Text),
+    member("format", 2, Encoding::Text),
+    member("title", 3, Encoding::Text),
+    member("description", 4, Encoding::Text),
+    member("default", 5, Encoding::Any),
+    member("multipleOf", 6, Encoding::Double),
+    member("maximum", 7, Encoding::Double),
+    member("exclusiveMaximum", 8, Encoding::Flag),
+    member("minimum", 9, Encoding::Double),
+    member("exclusiveMinimum", 10, Encoding::Flag),
+    member("maxLength", 11, Encoding::Int),
+    member("minLength", 12, Encoding::Int),
+    member("pattern", 13, Encoding::Text),
+    member("maxItems", 14, Encoding::Int),
+    member("minItems", 15, Encoding::Int),
+    member("uniqueItems", 16, Encoding::Flag),
+    member("maxProperties", 17, Encoding::Int),
+    member("minProperties", 18, Encoding::Int),
+    member("required", 19, Encoding::Texts),
+    member("enum", 20, Encoding::Anys),
+    member("additionalProperties", 21, Encoding::SchemaOrFlag),
+    member("type", 22, Encoding::Wrapped(&Encoding::Text)),
+    member("items", 23, Encoding::Wrapped(&Encoding::One(&SCHEMA))),
+    member("properties", 25, Encoding::Named(1, &Encoding::One(&SCHEMA))),
+    member(VENDOR, 31, Encoding::Any),
 ];
 
-/// The document `v2::joined` made, in protobuf.
-pub(super) fn printed(document: &Value) -> Vec<u8> {
-    let mut out = Back::new(1 << 20);
+/// Encodes the v2 document.
+pub(super) fn encode(document: &Value) -> Vec<u8> {
+    let mut out = ReverseWriter::new(1 << 20);
     message(&mut out, &DOCUMENT, document);
     out.take()
 }
 
-fn message(out: &mut Back, members: &'static [Member], value: &Value) {
+fn message(out: &mut ReverseWriter, members: &'static [GnosticField], value: &Value) {
     for member in members.iter().rev() {
         if member.name == VENDOR {
             let known = value.as_object().into_iter().flatten().rev();
@@ -141,20 +141,20 @@ fn message(out: &mut Back, members: &'static [Member], value: &Value) {
     }
 }
 
-fn write(out: &mut Back, number: u32, rule: &Rule, value: &Value) {
+fn write(out: &mut ReverseWriter, number: u32, rule: &Encoding, value: &Value) {
     let mark = out.written();
     match rule {
-        Rule::Text => return out.text(number, value.as_str().unwrap_or_default().as_bytes()),
-        Rule::Flag => return out.number(number, u64::from(value == &Value::Bool(true))),
-        Rule::Int => return out.number(number, value.as_i64().unwrap_or_default().cast_unsigned()),
-        Rule::Double => return out.double(number, value.as_f64().unwrap_or_default()),
-        Rule::Any => out.text(2, value.to_string().as_bytes()),
-        Rule::One(members) => message(out, members, value),
-        Rule::Wrapped(inner) => write(out, 1, inner, value),
-        Rule::Case(path, inner) => case(out, path, inner, value),
-        Rule::SchemaOrFlag if value.is_boolean() => write(out, 2, &Rule::Flag, value),
-        Rule::SchemaOrFlag => message_in(out, 1, &SCHEMA, value),
-        Rule::Named(at, inner) => {
+        Encoding::Text => return out.text(number, value.as_str().unwrap_or_default().as_bytes()),
+        Encoding::Flag => return out.number(number, u64::from(value == &Value::Bool(true))),
+        Encoding::Int => return out.number(number, value.as_i64().unwrap_or_default().cast_unsigned()),
+        Encoding::Double => return out.double(number, value.as_f64().unwrap_or_default()),
+        Encoding::Any => out.text(2, value.to_string().as_bytes()),
+        Encoding::One(members) => message(out, members, value),
+        Encoding::Wrapped(inner) => write(out, 1, inner, value),
+        Encoding::Case(path, inner) => case(out, path, inner, value),
+        Encoding::SchemaOrFlag if value.is_boolean() => write(out, 2, &Encoding::Flag, value),
+        Encoding::SchemaOrFlag => message_in(out, 1, &SCHEMA, value),
+        Encoding::Named(at, inner) => {
             for (name, value) in value.as_object().into_iter().flatten().rev() {
                 let mark = out.written();
                 write(out, 2, inner, value);
@@ -162,25 +162,25 @@ fn write(out: &mut Back, number: u32, rule: &Rule, value: &Value) {
                 out.close(*at, mark);
             }
         }
-        Rule::Texts => return items(value).for_each(|item| write(out, number, &Rule::Text, item)),
-        Rule::Anys => return items(value).for_each(|item| write(out, number, &Rule::Any, item)),
-        Rule::Parameters => return items(value).for_each(|item| parameter(out, number, item)),
+        Encoding::Texts => return items(value).for_each(|item| write(out, number, &Encoding::Text, item)),
+        Encoding::Anys => return items(value).for_each(|item| write(out, number, &Encoding::Any, item)),
+        Encoding::Parameters => return items(value).for_each(|item| parameter(out, number, item)),
     }
     out.close(number, mark);
 }
 
-/// From the last to the first, as they are written.
+/// Iterates in reverse, because the output is written from back to front.
 fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten().rev()
 }
 
-fn message_in(out: &mut Back, number: u32, members: &'static [Member], value: &Value) {
+fn message_in(out: &mut ReverseWriter, number: u32, members: &'static [GnosticField], value: &Value) {
     let mark = out.written();
     message(out, members, value);
     out.close(number, mark);
 }
 
-fn case(out: &mut Back, path: &[u32], rule: &Rule, value: &Value) {
+fn case(out: &mut ReverseWriter, path: &[u32], rule: &Encoding, value: &Value) {
     match path {
         [] => {}
         [last] => write(out, *last, rule, value),
@@ -193,12 +193,12 @@ fn case(out: &mut Back, path: &[u32], rule: &Rule, value: &Value) {
 }
 
 /// ParametersItem {1 Parameter {1 body | 2 NonBody {3 query | 4 path}}}.
-fn parameter(out: &mut Back, number: u32, value: &Value) {
+fn parameter(out: &mut ReverseWriter, number: u32, value: &Value) {
     let mark = out.written();
     match value["in"].as_str() {
-        Some("body") => case(out, &[1, 1], &Rule::One(&BODY), value),
-        Some("path") => case(out, &[1, 2, 4], &Rule::One(&PLACE), value),
-        _ => case(out, &[1, 2, 3], &Rule::One(&QUERY), value),
+        Some("body") => case(out, &[1, 1], &Encoding::One(&BODY), value),
+        Some("path") => case(out, &[1, 2, 4], &Encoding::One(&PATH_PARAMETER), value),
+        _ => case(out, &[1, 2, 3], &Encoding::One(&QUERY), value),
     }
     out.close(number, mark);
 }

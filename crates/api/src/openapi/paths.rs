@@ -1,4 +1,4 @@
-//! The paths of a kind and what may be done there: kubectl reads from them which query parameters PATCH takes.
+//! The OpenAPI paths and operations of a kind. kubectl reads the query parameters of PATCH from them.
 use crate::kind::{DeleteReturns, Kind, Subresource};
 use crate::openapi::schemas;
 use serde_json::{Map, Value, json};
@@ -8,7 +8,7 @@ pub(super) fn root(group: &str, version: &str) -> String {
     if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") }
 }
 
-pub(super) fn of(kind: &Kind, paths: &mut Map<String, Value>) {
+pub(super) fn add_kind(kind: &Kind, paths: &mut Map<String, Value>) {
     let root = root(&kind.group, &kind.version);
     let collection = if kind.namespaced {
         if kind.has("list") {
@@ -34,7 +34,7 @@ pub(super) fn of(kind: &Kind, paths: &mut Map<String, Value>) {
                 item.insert(method.into(), operation(kind, verb, Some(subresource), ""));
             }
         }
-        item.insert("parameters".into(), place(kind, true));
+        item.insert("parameters".into(), path_parameters(kind, true));
         paths.insert(format!("{one}/{}", subresource.name), Value::Object(item));
     }
 }
@@ -45,13 +45,13 @@ fn insert(paths: &mut Map<String, Value>, path: &str, kind: &Kind, methods: &[(&
         item.insert((*method).to_owned(), operation(kind, verb, None, ""));
     }
     if !item.is_empty() {
-        item.insert("parameters".into(), place(kind, named));
+        item.insert("parameters".into(), path_parameters(kind, named));
         paths.insert(path.to_owned(), Value::Object(item));
     }
 }
 
-/// The parameters that stand in the path.
-fn place(kind: &Kind, named: bool) -> Value {
+/// Returns the path parameters.
+fn path_parameters(kind: &Kind, named: bool) -> Value {
     let parameter = |name: &str| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string", "uniqueItems": true}});
     let mut list = Vec::new();
     if named {
@@ -63,7 +63,7 @@ fn place(kind: &Kind, named: bool) -> Value {
     Value::Array(list)
 }
 
-/// What may be asked for at once, and watched.
+/// The response media types; the last two are for watches.
 const MEDIA: [&str; 5] = [
     "application/json",
     "application/yaml",
@@ -116,7 +116,7 @@ fn operation(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail: &
     operation
 }
 
-/// Exec, proxy and their like: a connection, and no object.
+/// Whether the subresource opens a connection, like exec or proxy, instead of returning an object.
 fn connects(subresource: &Subresource) -> bool {
     subresource.kind.ends_with("Options")
 }
@@ -166,7 +166,7 @@ fn capitalised(word: &str) -> String {
     letters.next().map_or_else(String::new, |first| first.to_ascii_uppercase().to_string() + letters.as_str())
 }
 
-/// `createAppsV1NamespacedDeployment`: what generated clients name their functions after.
+/// Returns an id such as `createAppsV1NamespacedDeployment`. Generated clients use it as the function name.
 fn operation_id(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail: &str) -> String {
     let (word, collection) = match verb {
         "get" => ("read", ""),

@@ -1,4 +1,4 @@
-//! The schemas of a document: the messages its kinds reach, and the schemas of custom kinds.
+//! The schemas of an OpenAPI document: all messages reachable from its kinds, and the schemas of custom kinds.
 use crate::codec::protobuf::envelope::of_kind;
 use crate::kind::{Kind, Schema, Subresource};
 use crate::schema::structure::{Field, Message, OBJECT_META, Shape, Type, message};
@@ -10,37 +10,37 @@ pub(super) const DELETE_OPTIONS: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.De
 pub(super) const PATCH: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Patch";
 const LIST_META: &str = "apimachinery.pkg.apis.meta.v1.ListMeta";
 
-/// What members of that name are, wherever they stand.
+/// Descriptions by field name, used in every message.
 const DESCRIPTIONS: [(&str, &str); 23] = [
     ("apiVersion", "APIVersion defines the group and version of the schema that this object is written in."),
     ("kind", "Kind is the name of the schema, as its API group has it."),
-    ("metadata", "Standard object's metadata: its name, labels and what else all objects have."),
+    ("metadata", "Standard object's metadata: name, labels and the other fields that all objects have."),
     (
         "creationTimestamp",
-        "CreationTimestamp is a timestamp of when the object came to be, in RFC 3339 and UTC; written by the system.",
+        "CreationTimestamp is a timestamp of when the object was created, in RFC 3339 and UTC. Set by the system.",
     ),
-    ("deletionTimestamp", "When its deletion was asked for or its grace ends; it goes once nothing holds it."),
-    ("deletionGracePeriodSeconds", "How long it may take to end once its deletion was asked for."),
-    ("finalizers", "Who must let go of it before it is deleted."),
-    ("generateName", "What its name begins with if it is given none; the system adds the rest."),
-    ("generation", "Counts the changes of what is desired; written by the system."),
-    ("managedFields", "Who owns which of its fields; kept by server-side apply."),
-    ("ownerReferences", "The objects it belongs to: it goes when all of them are gone."),
-    ("resourceVersion", "The revision at which it was last written; a write that names another one is refused."),
+    ("deletionTimestamp", "When the grace period of a deletion ends. Finalizers can delay the removal."),
+    ("deletionGracePeriodSeconds", "The seconds that the object has to terminate after a delete request."),
+    ("finalizers", "The object is not removed until this list is empty."),
+    ("generateName", "A prefix from which the system generates a name, if none is given."),
+    ("generation", "Increases with each change of the desired state. Set by the system."),
+    ("managedFields", "Which manager owns which fields, for server-side apply."),
+    ("ownerReferences", "The owners of the object. It is deleted when all its owners are deleted."),
+    ("resourceVersion", "The revision of the last write. An update with a different value is rejected."),
     ("selfLink", "Unused."),
-    ("uid", "Tells it from all others that ever were, also from those of the same name; written by the system."),
-    ("spec", "What is desired."),
-    ("status", "What is observed; written by the system."),
+    ("uid", "A unique id, which differs even between objects that had the same name. Set by the system."),
+    ("spec", "The desired state."),
+    ("status", "The observed state. Set by the system."),
     ("labels", "Keys and values by which objects are grouped and selected."),
-    ("annotations", "Keys and values that tools keep with an object; nothing is selected by them."),
-    ("namespace", "The namespace it lives in."),
-    ("name", "Its name, unique among its like."),
-    ("replicas", "How many."),
-    ("selector", "Which objects are meant, by their labels."),
-    ("template", "What the objects it makes look like."),
+    ("annotations", "Keys and values that tools store with an object. Selectors do not use them."),
+    ("namespace", "The namespace of the object."),
+    ("name", "The name, which is unique within its scope."),
+    ("replicas", "The number of replicas."),
+    ("selector", "Selects objects by their labels."),
+    ("template", "The template for the objects to create."),
 ];
 
-/// Members an object cannot do without, of the kinds most written by hand.
+/// Required fields of the messages that users most often write by hand.
 const REQUIRED: [(&str, &[&str]); 10] = [
     ("api.core.v1.PodSpec", &["containers"]),
     ("api.core.v1.Container", &["name"]),
@@ -54,7 +54,7 @@ const REQUIRED: [(&str, &[&str]); 10] = [
     ("api.apps.v1.StatefulSetSpec", &["selector", "template"]),
 ];
 
-/// Lists of these are told apart by a protocol too, which need not be written.
+/// Messages whose list key includes `protocol`, which has a default.
 const PROTOCOLS: [&str; 3] = ["api.core.v1.ContainerPort", "api.core.v1.ServicePort", "api.core.v1.EndpointPort"];
 
 /// `io.k8s.api.apps.v1.Deployment`, `com.example.v1.Foo`.
@@ -73,7 +73,7 @@ pub(super) fn reference(name: &str) -> Value {
     json!({"$ref": format!("#/components/schemas/{name}")})
 }
 
-/// What is sent to a subresource and comes from it.
+/// Returns the schema of a subresource's request and response body.
 pub(super) fn body(kind: &Kind, subresource: &Subresource) -> Value {
     if (&subresource.group, &subresource.version, &subresource.kind) == (&kind.group, &kind.version, &kind.kind) {
         return reference(&name(kind));
@@ -89,22 +89,22 @@ fn of_body(subresource: &Subresource) -> Option<&'static Message> {
 }
 
 /// All schemas that `kinds` need.
-pub(super) fn of(kinds: &[&Kind]) -> Map<String, Value> {
+pub(super) fn collect(kinds: &[&Kind]) -> Map<String, Value> {
     let mut found: BTreeMap<&'static str, Value> = BTreeMap::new();
     let mut out = Map::new();
     for root in
         ["apimachinery.pkg.apis.meta.v1.Status", "apimachinery.pkg.apis.meta.v1.DeleteOptions", OBJECT_META, LIST_META]
     {
-        reach(root, &mut found);
+        add_reachable(root, &mut found);
     }
     for kind in kinds {
         for subresource in &kind.subresources {
             if let Some(message) = of_body(subresource) {
-                reach(message.name, &mut found);
+                add_reachable(message.name, &mut found);
             }
         }
         match &kind.schema {
-            Schema::Message(name) => reach(name, &mut found),
+            Schema::Message(name) => add_reachable(name, &mut found),
             Schema::Custom(schema) => {
                 out.insert(name(kind), custom(&schema.source));
             }
@@ -132,10 +132,10 @@ fn list(kind: &Kind, own: &str) -> Value {
         "type": "object",
         "required": ["items"],
         "properties": {
-            "apiVersion": {"type": "string", "description": described("apiVersion")},
-            "kind": {"type": "string", "description": described("kind")},
-            "metadata": whole(reference(&format!("io.k8s.{LIST_META}"))),
-            "items": {"type": "array", "items": whole(reference(own))},
+            "apiVersion": {"type": "string", "description": description("apiVersion")},
+            "kind": {"type": "string", "description": description("kind")},
+            "metadata": wrap_in_all_of(reference(&format!("io.k8s.{LIST_META}"))),
+            "items": {"type": "array", "items": wrap_in_all_of(reference(own))},
         },
         "x-kubernetes-group-version-kind": [{"group": kind.group, "version": kind.version, "kind": kind.list_kind}],
     })
@@ -150,7 +150,7 @@ fn custom(source: &Value) -> Value {
     schema
 }
 
-/// A whole object that stands in another has its names and metadata too.
+/// Adds `apiVersion`, `kind` and `metadata` to the schemas of embedded resources.
 fn embed(schema: &mut Value) {
     for (name, inner) in schema.as_object_mut().into_iter().flatten() {
         match (name.as_str(), inner) {
@@ -172,13 +172,13 @@ pub(super) fn add_object_members(schema: &mut Value) {
         schema["properties"] = json!({});
     }
     let properties = &mut schema["properties"];
-    properties["apiVersion"] = json!({"type": "string", "description": described("apiVersion")});
-    properties["kind"] = json!({"type": "string", "description": described("kind")});
-    properties["metadata"] = whole(reference(&format!("io.k8s.{OBJECT_META}")));
-    properties["metadata"]["description"] = described("metadata").into();
+    properties["apiVersion"] = json!({"type": "string", "description": description("apiVersion")});
+    properties["kind"] = json!({"type": "string", "description": description("kind")});
+    properties["metadata"] = wrap_in_all_of(reference(&format!("io.k8s.{OBJECT_META}")));
+    properties["metadata"]["description"] = description("metadata").into();
 }
 
-fn reach(name: &str, found: &mut BTreeMap<&'static str, Value>) {
+fn add_reachable(name: &str, found: &mut BTreeMap<&'static str, Value>) {
     let Some(message) = message(name) else { return };
     if found.contains_key(message.name) {
         return;
@@ -186,8 +186,8 @@ fn reach(name: &str, found: &mut BTreeMap<&'static str, Value>) {
     found.insert(message.name, Value::Null);
     let members = message.members();
     for field in &members {
-        match (field.message(), special(field.kind)) {
-            (Some(inner), _) => reach(inner.name, found),
+        match (field.message(), named_scalar(field.kind)) {
+            (Some(inner), _) => add_reachable(inner.name, found),
             (_, Some((name, schema))) => drop(found.entry(name).or_insert_with(schema)),
             _ => {}
         }
@@ -200,7 +200,7 @@ fn schema(message: &Message, members: &[&'static Field]) -> Value {
         members.iter().map(|field| (field.name.to_owned(), property(field))).collect();
     if message.typed() {
         for name in ["apiVersion", "kind"] {
-            properties.insert(name.into(), json!({"type": "string", "description": described(name)}));
+            properties.insert(name.into(), json!({"type": "string", "description": description(name)}));
         }
     }
     let mut schema = json!({"type": "object", "properties": properties});
@@ -223,7 +223,7 @@ fn property(field: &Field) -> Value {
         Shape::List => json!({"type": "array", "items": value}),
         Shape::Map => json!({"type": "object", "additionalProperties": value}),
     };
-    let known = described(field.name);
+    let known = description(field.name);
     if !known.is_empty() {
         property["description"] = known.into();
     }
@@ -249,8 +249,8 @@ fn property(field: &Field) -> Value {
 }
 
 fn value(kind: Type) -> Value {
-    if let Some((name, _)) = special(kind) {
-        return whole(reference(&format!("io.k8s.{name}")));
+    if let Some((name, _)) = named_scalar(kind) {
+        return wrap_in_all_of(reference(&format!("io.k8s.{name}")));
     }
     match kind {
         Type::Bool => json!({"type": "boolean"}),
@@ -261,13 +261,13 @@ fn value(kind: Type) -> Value {
         Type::SchemaOr(_) => json!({}),
         Type::Any => json!({"type": "object"}),
         Type::Strings => json!({"type": "array", "items": {"type": "string"}}),
-        Type::Message(name) => whole(reference(&format!("io.k8s.{name}"))),
+        Type::Message(name) => wrap_in_all_of(reference(&format!("io.k8s.{name}"))),
         _ => json!({"type": "string"}),
     }
 }
 
-/// Types that have a name and a schema of their own, though they are no objects.
-fn special(kind: Type) -> Option<(&'static str, fn() -> Value)> {
+/// Returns name and schema of the scalar types that have a named schema.
+fn named_scalar(kind: Type) -> Option<(&'static str, fn() -> Value)> {
     Some(match kind {
         Type::Quantity => {
             ("apimachinery.pkg.api.resource.Quantity", || json!({"oneOf": [{"type": "string"}, {"type": "number"}]}))
@@ -284,11 +284,11 @@ fn special(kind: Type) -> Option<(&'static str, fn() -> Value)> {
     })
 }
 
-/// A reference in the form that takes siblings, as Kubernetes writes it.
-fn whole(reference: Value) -> Value {
+/// Wraps a reference in `allOf`, so that it may have sibling keys, as Kubernetes does.
+fn wrap_in_all_of(reference: Value) -> Value {
     json!({"allOf": [reference]})
 }
 
-fn described(name: &str) -> &'static str {
+fn description(name: &str) -> &'static str {
     DESCRIPTIONS.iter().find(|(known, _)| *known == name).map_or("", |(_, text)| text)
 }

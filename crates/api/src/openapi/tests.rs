@@ -1,4 +1,4 @@
-//! Tests of the documents: no reference hangs in the air, and what kubectl looks for is there.
+//! Tests that all references in the OpenAPI documents resolve, and that the parts kubectl needs are present.
 use super::{document, document_v2, hash, index, protobuf_v2};
 use crate::kinds::registry::KindRegistry;
 use serde_json::Value;
@@ -118,7 +118,7 @@ fn v2_is_one_document_without_what_it_cannot_say() {
         assert!(document["definitions"].get(name).is_some(), "{reference}");
     }
     let mut told = document.clone();
-    // It has members of these names.
+    // This schema has properties named like the keywords.
     let schema = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
     told["definitions"].as_object_mut().expect("definitions").remove(schema).expect("known");
     let text = told.to_string();
@@ -136,7 +136,7 @@ fn v2_is_one_document_without_what_it_cannot_say() {
     assert_eq!(post["responses"]["201"]["schema"]["$ref"], "#/definitions/io.k8s.api.apps.v1.Deployment");
 }
 
-/// Members of a protobuf message: number and bytes, of those that have a length.
+/// Returns number and bytes of each length-delimited field in a protobuf message.
 fn parts(mut bytes: &[u8]) -> Vec<(u64, &[u8])> {
     fn varint(bytes: &mut &[u8]) -> u64 {
         let (mut number, mut shift) = (0_u64, 0);

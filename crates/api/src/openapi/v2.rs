@@ -1,11 +1,11 @@
-//! The OpenAPI v2 document of all groups together, made from those of v3: what older clients and Argo CD read.
-//! Custom kinds lose what v2 cannot say, as in Kubernetes' `ToStructuralOpenAPIV2`. Nothing here is served or kept.
+//! Converts the v3 documents to the single OpenAPI v2 document that older clients and Argo CD read. Custom schemas lose
+//! the features that v2 lacks, as in Kubernetes' `ToStructuralOpenAPIV2`.
 use crate::kind::{Kind, Schema};
 use crate::openapi::schemas::{DELETE_OPTIONS, add_object_members, name};
 use serde_json::{Map, Value, json};
 
-/// Members of a custom kind's schema that no document has.
-const UNTOLD: [&str; 16] = [
+/// Keywords of a custom schema that are left out of the v2 document.
+const DROPPED_KEYWORDS: [&str; 16] = [
     "$ref",
     "$schema",
     "additionalItems",
@@ -24,8 +24,8 @@ const UNTOLD: [&str; 16] = [
     "xml",
 ];
 
-/// One document out of those of v3.
-pub(super) fn joined(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) -> Value {
+/// Converts and merges the v3 documents.
+pub(super) fn from_v3(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) -> Value {
     let (mut paths, mut definitions) = (Map::new(), Map::new());
     for mut document in documents {
         for (path, item) in members(document["paths"].take()) {
@@ -39,12 +39,12 @@ pub(super) fn joined(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) ->
     }
     for kind in kinds {
         if let (Schema::Custom(schema), Some(known)) = (&kind.schema, definitions.get_mut(&name(kind))) {
-            let mut made = custom(&schema.source, known["properties"].take());
-            made["x-kubernetes-group-version-kind"] = known["x-kubernetes-group-version-kind"].take();
-            *known = made;
+            let mut converted = custom(&schema.source, known["properties"].take());
+            converted["x-kubernetes-group-version-kind"] = known["x-kubernetes-group-version-kind"].take();
+            *known = converted;
         }
     }
-    // Delete options are taken by every group.
+    // Every group accepts DeleteOptions.
     let all: Vec<Value> = groups(kinds)
         .into_iter()
         .map(|(group, version)| json!({"group": group, "version": version, "kind": "DeleteOptions"}))
@@ -89,7 +89,7 @@ fn list(value: Value) -> Vec<Value> {
     }
 }
 
-/// A parameter's type stands beside its name.
+/// In v2, the keywords of a parameter's schema are part of the parameter itself.
 fn parameter(mut parameter: Value) -> Value {
     for (name, member) in members(parameter["schema"].take()) {
         parameter[name] = member;
@@ -115,103 +115,103 @@ fn operation(mut operation: Value) -> Value {
     let mut responses = Map::new();
     for (code, mut response) in members(operation["responses"].take()) {
         let content = members(response["content"].take());
-        let mut told = json!({"description": response["description"].take()});
+        let mut v2_response = json!({"description": response["description"].take()});
         if let Some((_, first)) = content.iter().next() {
-            told["schema"] = builtin(first["schema"].clone());
+            v2_response["schema"] = builtin(first["schema"].clone());
             produces = content.keys().map(|media| Value::from(media.as_str())).collect();
         }
-        responses.insert(code, told);
+        responses.insert(code, v2_response);
     }
-    let mut made = members(operation);
-    made.remove("requestBody");
+    let mut converted = members(operation);
+    converted.remove("requestBody");
     if parameters.is_empty() {
-        made.remove("parameters");
+        converted.remove("parameters");
     } else {
-        made.insert("parameters".into(), parameters.into());
+        converted.insert("parameters".into(), parameters.into());
     }
-    made.insert("responses".into(), Value::Object(responses));
-    made.insert("consumes".into(), consumes.into());
-    made.insert("produces".into(), produces.into());
-    made.insert("schemes".into(), json!(["https"]));
-    Value::Object(made)
+    converted.insert("responses".into(), Value::Object(responses));
+    converted.insert("consumes".into(), consumes.into());
+    converted.insert("produces".into(), produces.into());
+    converted.insert("schemes".into(), json!(["https"]));
+    Value::Object(converted)
 }
 
-/// A schema of ours in the words of v2: a bare reference, one type.
+/// Converts a built-in schema to v2: plain references and a single type.
 fn builtin(schema: Value) -> Value {
-    let mut made = Map::new();
+    let mut converted = Map::new();
     for (name, member) in members(schema) {
         match name.as_str() {
-            "allOf" => made.extend(list(member).into_iter().flat_map(|one| members(builtin(one)))),
-            "oneOf" => drop(made.insert("type".into(), "string".into())),
+            "allOf" => converted.extend(list(member).into_iter().flat_map(|one| members(builtin(one)))),
+            "oneOf" => drop(converted.insert("type".into(), "string".into())),
             "$ref" => {
                 let text = member.as_str().unwrap_or_default().replace("#/components/schemas/", "#/definitions/");
-                made.insert(name, text.into());
+                converted.insert(name, text.into());
             }
             "properties" => {
                 let inner = members(member).into_iter().map(|(name, schema)| (name, builtin(schema)));
-                made.insert(name, Value::Object(inner.collect()));
+                converted.insert(name, Value::Object(inner.collect()));
             }
-            "items" => drop(made.insert(name, builtin(member))),
-            "additionalProperties" if member.is_object() => drop(made.insert(name, builtin(member))),
-            _ => drop(made.insert(name, member)),
+            "items" => drop(converted.insert(name, builtin(member))),
+            "additionalProperties" if member.is_object() => drop(converted.insert(name, builtin(member))),
+            _ => drop(converted.insert(name, member)),
         }
     }
-    Value::Object(made)
+    Value::Object(converted)
 }
 
-/// The schema of a custom kind; `known`: its properties by v3, for those that every object has.
+/// Converts a custom kind's schema. `known` holds its v3 properties, which provide the standard object fields.
 fn custom(source: &Value, mut known: Value) -> Value {
     if !source.is_object() || source["x-kubernetes-preserve-unknown-fields"] == true {
-        // Nothing more, or clients would forbid what is not named.
+        // With any properties listed, clients would reject the unknown fields.
         return json!({"type": "object"});
     }
-    let mut made = structural(source);
-    if !made["properties"].is_object() {
-        made["properties"] = json!({});
+    let mut converted = structural(source);
+    if !converted["properties"].is_object() {
+        converted["properties"] = json!({});
     }
     for name in ["apiVersion", "kind", "metadata"] {
-        made["properties"][name] = builtin(known[name].take());
+        converted["properties"][name] = builtin(known[name].take());
     }
-    made["type"] = "object".into();
-    made
+    converted["type"] = "object".into();
+    converted
 }
 
 fn structural(source: &Value) -> Value {
     let flag = |name: &str| source[name] == true;
     let (nullable, open) = (flag("nullable"), flag("x-kubernetes-preserve-unknown-fields"));
-    let mut made: Map<String, Value> = source.as_object().cloned().unwrap_or_default();
-    made.retain(|name, _| !UNTOLD.contains(&name.as_str()));
+    let mut converted: Map<String, Value> = source.as_object().cloned().unwrap_or_default();
+    converted.retain(|name, _| !DROPPED_KEYWORDS.contains(&name.as_str()));
     if nullable || open {
-        made.remove("items");
-        made.remove("properties");
+        converted.remove("items");
+        converted.remove("properties");
     }
     let kind = source["type"].as_str().unwrap_or_default();
-    if nullable || kind == "array" && !made.contains_key("items") || kind == "object" && open {
-        made.remove("type");
+    if nullable || kind == "array" && !converted.contains_key("items") || kind == "object" && open {
+        converted.remove("type");
     }
-    required(source, &mut made);
-    for (name, member) in &mut made {
+    required(source, &mut converted);
+    for (name, member) in &mut converted {
         match (name.as_str(), &mut *member) {
             ("properties", Value::Object(members)) => members.values_mut().for_each(|inner| *inner = structural(inner)),
             ("items" | "additionalProperties", Value::Object(_)) => *member = structural(member),
             _ => {}
         }
     }
-    let mut made = Value::Object(made);
+    let mut converted = Value::Object(converted);
     if flag("x-kubernetes-embedded-resource") && !open {
-        add_object_members(&mut made);
+        add_object_members(&mut converted);
         for name in ["apiVersion", "kind", "metadata"] {
-            made["properties"][name] = builtin(made["properties"][name].take());
+            converted["properties"][name] = builtin(converted["properties"][name].take());
         }
     }
-    made
+    converted
 }
 
-/// What may be null cannot be required, for v2 knows no null.
-fn required(source: &Value, made: &mut Map<String, Value>) {
-    let Some(Value::Array(names)) = made.get_mut("required") else { return };
+/// Removes nullable fields from `required`, because v2 has no null.
+fn required(source: &Value, converted: &mut Map<String, Value>) {
+    let Some(Value::Array(names)) = converted.get_mut("required") else { return };
     names.retain(|name| source["properties"][name.as_str().unwrap_or_default()]["nullable"] != true);
     if names.is_empty() || source["additionalProperties"]["nullable"] == true {
-        made.remove("required");
+        converted.remove("required");
     }
 }

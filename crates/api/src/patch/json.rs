@@ -1,4 +1,5 @@
-//! JSON Patch (RFC 6902). It limits operations, what copies may grow to and how deep it all may nest, and does nothing else beside the crate.
+//! JSON Patch (RFC 6902) using the `json_patch` crate, with Kubernetes' extensions and limits on operations, size and
+//! depth.
 use crate::codec::depth;
 use crate::limits::{OBJECT_BYTES_MAX, PATCH_OPERATIONS_MAX, PATCH_VALUES_MAX};
 use crate::status::Status;
@@ -6,7 +7,7 @@ use json_patch::PatchOperation;
 use serde_json::Value;
 
 /// # Errors
-/// 400 for what is no JSON patch, 413 for one with too many operations, 422 for one that does not apply (RFC 6902, section 5).
+/// 400 for a malformed patch, 413 for too many operations, 422 if an operation fails (RFC 6902, section 5).
 pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
     let Some(list) = patch.as_array() else {
         return Err(Status::bad_request("error decoding patch: a JSON patch is a list of operations"));
@@ -24,8 +25,8 @@ pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
                 "json: cannot unmarshal a value into Go value of type jsonpatch.Operation",
             ));
         }
-        let operation = familiar(&new, operation);
-        if absent_as_null(&new, &operation) {
+        let operation = normalize(&new, operation);
+        if tests_missing_field(&new, &operation) {
             continue;
         }
         let operation: PatchOperation = serde_json::from_value(operation).map_err(|_| refused())?;
@@ -35,7 +36,7 @@ pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
                 return Err(refused());
             }
         }
-        brought += not_too_deep(&new, &operation)?;
+        brought += check_depth(&new, &operation)?;
         if brought > PATCH_VALUES_MAX {
             return Err(refused());
         }
@@ -44,9 +45,9 @@ pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
     Ok(new)
 }
 
-/// The operation as RFC 6902 has it. Clients were written against a server that counts negative indices from a list's end, and takes
-/// a `test` without a value for one of null.
-fn familiar(document: &Value, operation: &Value) -> Value {
+/// Rewrites Kubernetes' extensions as plain RFC 6902: a negative index counts from the end of a list, and a `test`
+/// without a value tests for null.
+fn normalize(document: &Value, operation: &Value) -> Value {
     let mut operation = operation.clone();
     let Some(members) = operation.as_object_mut() else { return operation };
     let what = members.get("op").and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -56,17 +57,17 @@ fn familiar(document: &Value, operation: &Value) -> Value {
     for member in ["path", "from"] {
         let Some(path) = members.get(member).and_then(Value::as_str) else { continue };
         if path.contains("/-") {
-            // Where something comes to stand, the place after the last counts too.
+            // An insertion can also target the position after the last item.
             let after = usize::from(member == "path" && matches!(what.as_str(), "add" | "copy" | "move"));
-            let counted = from_the_start(document, path, after);
+            let counted = resolve_negative_indices(document, path, after);
             members.insert(member.into(), counted.into());
         }
     }
     operation
 }
 
-/// A path whose negative indices are counted from the start; one that leads nowhere stays.
-fn from_the_start(document: &Value, path: &str, after: usize) -> String {
+/// Replaces negative indices with absolute ones. An index that cannot be resolved is kept.
+fn resolve_negative_indices(document: &Value, path: &str, after: usize) -> String {
     let (mut counted, mut at) = (String::with_capacity(path.len()), Some(document));
     let mut parts = path.split('/').skip(1).peekable();
     while let Some(part) = parts.next() {
@@ -82,8 +83,9 @@ fn from_the_start(document: &Value, path: &str, after: usize) -> String {
     counted
 }
 
-/// Whether it tests that a member is null whose parent is there and which is not: so clients ask whether nobody has made it yet.
-fn absent_as_null(document: &Value, operation: &Value) -> bool {
+/// Whether the operation tests a missing field of an existing object for null. Clients use this to check that a field
+/// is unset.
+fn tests_missing_field(document: &Value, operation: &Value) -> bool {
     if operation["op"] != "test" || !operation["value"].is_null() {
         return false;
     }
@@ -92,8 +94,8 @@ fn absent_as_null(document: &Value, operation: &Value) -> bool {
     document.pointer(path).is_none() && document.pointer(parent).is_some_and(Value::is_object)
 }
 
-/// Refuses what would nest deeper than can be read back, before it is made; gives how many values are brought to a place.
-fn not_too_deep(document: &Value, operation: &PatchOperation) -> Result<usize, Status> {
+/// Rejects an operation whose result would nest too deeply. Returns the number of values that it inserts.
+fn check_depth(document: &Value, operation: &PatchOperation) -> Result<usize, Status> {
     let (path, value) = match operation {
         PatchOperation::Add(add) => (&add.path, Some(&add.value)),
         PatchOperation::Replace(replace) => (&replace.path, Some(&replace.value)),

@@ -3,7 +3,7 @@ use crate::status::Status;
 use serde_json::Value;
 
 /// # Errors
-/// 400 if the patch is no object: it would replace the object as a whole.
+/// 400 if the patch is not an object, because it would replace the whole object.
 pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
     if !patch.is_object() {
         return Err(Status::bad_request("error decoding patch: a merge patch is a JSON object"));

@@ -1,8 +1,9 @@
-//! Strategic merge patch: Kubernetes' own, in which lists merge by a key that the schema names. Built-in kinds only.
+//! Strategic merge patch, which merges lists by a key from the schema. It applies only to built-in kinds.
 //!
-//! Directives: `$patch: replace | delete | merge`, `$retainKeys`, `$setElementOrder/LIST`, `$deleteFromPrimitiveList/LIST`.
-//! The rules are those of apimachinery's `strategicpatch`, for `kubectl apply` computes its patches by them.
-use super::go_value::Shown;
+//! Directives: `$patch: replace | delete | merge`, `$retainKeys`, `$setElementOrder/LIST`,
+//! `$deleteFromPrimitiveList/LIST`. The rules are those of apimachinery's `strategicpatch`, which `kubectl apply` uses
+//! to compute patches.
+use crate::format::go;
 use crate::schema::structure::{Field, Message, Patch, Shape};
 use crate::status::Status;
 use serde_json::{Map, Value};
@@ -13,16 +14,16 @@ const RETAIN_KEYS: &str = "$retainKeys";
 const SET_ORDER: &str = "$setElementOrder/";
 const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 
-type Members = Map<String, Value>;
+type JsonObject = Map<String, Value>;
 
-/// What is known of the place a patch has come to.
+/// The schema of the value being patched.
 #[derive(Clone, Copy)]
-enum Place {
+enum PatchSchema {
     Message(&'static Message),
-    /// A map, whose values are of the message if they are objects.
+    /// A map, with the message of its values if they are objects.
     Map(Option<&'static Message>),
     /// No structure is known: objects merge, lists are replaced.
-    Free,
+    Untyped,
 }
 
 /// # Errors
@@ -31,19 +32,19 @@ pub fn apply(message: &'static Message, old: &Value, patch: &Value) -> Result<Va
     let (Value::Object(old), Value::Object(patch)) = (old, patch) else {
         return Err(Status::bad_request("error decoding patch: a strategic merge patch is a JSON object"));
     };
-    merge_map(old.clone(), patch.clone(), Place::Message(message)).map(Value::Object)
+    merge_map(old.clone(), patch.clone(), PatchSchema::Message(message)).map(Value::Object)
 }
 
-impl Place {
-    /// What stands at member `name`, and how it is patched.
+impl PatchSchema {
+    /// Returns the schema and patch strategy of the field `name`.
     fn at(self, name: &str) -> (Self, Patch) {
         match self {
             Self::Message(message) => match message.field(name) {
                 Some(field) => (Self::of(field), field.patch),
-                None => (Self::Free, Patch::default()),
+                None => (Self::Untyped, Patch::default()),
             },
             Self::Map(Some(message)) => (Self::Message(message), Patch::default()),
-            Self::Map(None) | Self::Free => (Self::Free, Patch::default()),
+            Self::Map(None) | Self::Untyped => (Self::Untyped, Patch::default()),
         }
     }
 
@@ -51,25 +52,25 @@ impl Place {
         match (field.shape, field.message()) {
             (Shape::Map, message) => Self::Map(message),
             (_, Some(message)) => Self::Message(message),
-            (_, None) => Self::Free,
+            (_, None) => Self::Untyped,
         }
     }
 }
 
-fn merge_map(mut old: Members, mut patch: Members, place: Place) -> Result<Members, Status> {
+fn merge_map(mut old: JsonObject, mut patch: JsonObject, place: PatchSchema) -> Result<JsonObject, Status> {
     let whole = patch.contains_key(PATCH).then(|| Value::Object(patch.clone()));
     match patch.remove(PATCH) {
         None => {}
         Some(Value::String(directive)) => match directive.as_str() {
             "replace" => return Ok(drop_from_map(patch)),
-            "delete" => return Ok(Members::new()),
+            "delete" => return Ok(JsonObject::new()),
             "merge" => {}
             other => return Err(unknown(other, whole.as_ref())),
         },
         Some(other) => return Err(unknown(&other.to_string(), whole.as_ref())),
     }
     retain_keys(&mut old, &mut patch)?;
-    ordered_lists(&mut old, &mut patch, place)?;
+    set_element_order(&mut old, &mut patch, place)?;
     for (name, value) in patch {
         let (name, deletes) = match name.strip_prefix(DELETE_FROM) {
             Some(list) => (list.to_owned(), true),
@@ -93,21 +94,26 @@ fn merge_map(mut old: Members, mut patch: Members, place: Place) -> Result<Membe
     Ok(old)
 }
 
-/// One member that both have; `deletes` if the patch names items to take out of a list.
-fn merge_value(present: Value, value: Value, deletes: bool, (inner, how): (Place, Patch)) -> Result<Value, Status> {
+/// Merges a field that is in both object and patch. With `deletes`, the patch value lists items to remove.
+fn merge_value(
+    present: Value,
+    value: Value,
+    deletes: bool,
+    (inner, strategy): (PatchSchema, Patch),
+) -> Result<Value, Status> {
     Ok(match (present, value) {
-        (Value::Object(_), Value::Object(value)) if how.replace => Value::Object(drop_from_map(value)),
+        (Value::Object(_), Value::Object(value)) if strategy.replace => Value::Object(drop_from_map(value)),
         (Value::Object(present), Value::Object(value)) => Value::Object(merge_map(present, value, inner)?),
-        (Value::Array(items), Value::Array(gone)) if deletes => Value::Array(without(items, &gone)),
-        (Value::Array(items), Value::Array(value)) => Value::Array(merge_list(items, value, inner, how)?),
+        (Value::Array(items), Value::Array(deleted)) if deletes => Value::Array(without(items, &deleted)),
+        (Value::Array(items), Value::Array(value)) => Value::Array(merge_list(items, value, inner, strategy)?),
         (present, _) if deletes => present,
         (_, value) => drop_directives(value),
     })
 }
 
-/// `$retainKeys`: members that it does not name are deleted, and the patch may set no others. `kubectl apply` writes a null beside it for
-/// each member that its former document had: that is a deletion, and needs no name.
-fn retain_keys(old: &mut Members, patch: &mut Members) -> Result<(), Status> {
+/// `$retainKeys` deletes all unlisted fields, and the patch may set only listed ones. Nulls are exempt: `kubectl apply`
+/// sends one for each field that it removed.
+fn retain_keys(old: &mut JsonObject, patch: &mut JsonObject) -> Result<(), Status> {
     let Some(keys) = patch.remove(RETAIN_KEYS) else { return Ok(()) };
     let bad = || Status::bad_request("invalid patch format of retainKeys");
     let keys = keys.as_array().ok_or_else(bad)?;
@@ -121,23 +127,23 @@ fn retain_keys(old: &mut Members, patch: &mut Members) -> Result<(), Status> {
     Ok(())
 }
 
-/// `$setElementOrder/LIST`: the list is merged, then its items that the order names stand in that order.
-fn ordered_lists(old: &mut Members, patch: &mut Members, place: Place) -> Result<(), Status> {
+/// `$setElementOrder/LIST` merges the list, then sorts the named items in the given order.
+fn set_element_order(old: &mut JsonObject, patch: &mut JsonObject, place: PatchSchema) -> Result<(), Status> {
     let orders: Vec<String> = patch.keys().filter(|name| name.starts_with(SET_ORDER)).cloned().collect();
     for directive in orders {
         let bad = || Status::bad_request("invalid patch format of setElementOrder list");
         let Some(Value::Array(order)) = patch.remove(&directive) else { return Err(bad()) };
         let name = &directive[SET_ORDER.len()..];
-        let (inner, how) = place.at(name);
-        let order = Index::of(&order, how.key);
+        let (inner, strategy) = place.at(name);
+        let order = MergeKeyIndex::of(&order, strategy.key);
         let (live, mut merged) = match (old.remove(name), patch.remove(name)) {
             (None | Some(_), Some(Value::Null)) | (None, None) => continue,
             (Some(Value::Array(live)), Some(Value::Array(items))) => {
-                let named = |item: &Value| item.get(PATCH).is_some() || order.place(item).is_some();
+                let named = |item: &Value| item.get(PATCH).is_some() || order.position(item).is_some();
                 if !items.iter().all(named) {
                     return Err(bad());
                 }
-                let merged = merge_list(live.clone(), items, inner, how)?;
+                let merged = merge_list(live.clone(), items, inner, strategy)?;
                 (live, merged)
             }
             (Some(Value::Array(live)), None) => (live.clone(), live),
@@ -149,55 +155,55 @@ fn ordered_lists(old: &mut Members, patch: &mut Members, place: Place) -> Result
             (_, Some(_)) => return Err(bad()),
         };
         match patch.remove(&format!("{DELETE_FROM}{name}")) {
-            Some(Value::Array(gone)) => merged = without(merged, &gone),
+            Some(Value::Array(deleted)) => merged = without(merged, &deleted),
             Some(_) => return Err(Status::bad_request("invalid patch format of primitive list")),
             None => {}
         }
-        old.insert(name.to_owned(), Value::Array(in_order(merged, &order, &Index::of(&live, how.key))));
+        old.insert(name.to_owned(), Value::Array(sort_items(merged, &order, &MergeKeyIndex::of(&live, strategy.key))));
     }
     Ok(())
 }
 
-fn merge_list(old: Vec<Value>, patch: Vec<Value>, place: Place, how: Patch) -> Result<Vec<Value>, Status> {
-    if !how.merge {
+fn merge_list(old: Vec<Value>, patch: Vec<Value>, place: PatchSchema, strategy: Patch) -> Result<Vec<Value>, Status> {
+    if !strategy.merge {
         return Ok(drop_from_list(patch));
     }
     if !old.iter().chain(&patch).any(Value::is_object) {
         let mut seen = BTreeSet::new();
         let both = old.iter().chain(&patch).filter(|item| seen.insert(item.to_string())).cloned().collect();
-        return Ok(in_order(both, &Index::of(&patch, ""), &Index::of(&old, "")));
+        return Ok(sort_items(both, &MergeKeyIndex::of(&patch, ""), &MergeKeyIndex::of(&old, "")));
     }
-    if how.key.is_empty() || old.iter().chain(&patch).any(|item| !item.is_object()) {
+    if strategy.key.is_empty() || old.iter().chain(&patch).any(|item| !item.is_object()) {
         return Err(unprocessable("cannot merge lists without merge key"));
     }
-    let (mut items, patch) = directives_of_items(old, patch, how.key)?;
-    let live = Index::of(&items, how.key);
-    let mut places = live.places.clone();
+    let (mut items, patch) = apply_item_directives(old, patch, strategy.key)?;
+    let live = MergeKeyIndex::of(&items, strategy.key);
+    let mut positions = live.positions.clone();
     for item in &patch {
-        let id = identity(item, how.key).ok_or_else(|| no_key(item, how.key))?;
-        match places.get(&id).and_then(|at| items.get_mut(*at)) {
+        let id = identity(item, strategy.key).ok_or_else(|| no_key(item, strategy.key))?;
+        match positions.get(&id).and_then(|at| items.get_mut(*at)) {
             Some(known) => {
                 if let (Value::Object(members), Value::Object(changes)) = (known.take(), item.clone()) {
                     *known = Value::Object(merge_map(members, changes, place)?);
                 }
             }
             None => {
-                places.insert(id, items.len());
+                positions.insert(id, items.len());
                 items.push(drop_directives(item.clone()));
             }
         }
     }
-    Ok(in_order(items, &Index::of(&patch, how.key), &live))
+    Ok(sort_items(items, &MergeKeyIndex::of(&patch, strategy.key), &live))
 }
 
-/// Carries out `$patch` in list items: the list as it is then, and the items of the patch that are left.
-fn directives_of_items(old: Vec<Value>, patch: Vec<Value>, key: &str) -> Result<(Vec<Value>, Vec<Value>), Status> {
-    let (mut rest, mut gone, mut replace) = (Vec::new(), BTreeSet::new(), false);
+/// Applies the `$patch` directives in list items. Returns the resulting list and the remaining patch items.
+fn apply_item_directives(old: Vec<Value>, patch: Vec<Value>, key: &str) -> Result<(Vec<Value>, Vec<Value>), Status> {
+    let (mut rest, mut deleted, mut replace) = (Vec::new(), BTreeSet::new(), false);
     for item in patch {
         match item.get(PATCH).map(|directive| directive.as_str().unwrap_or_default()) {
             None => rest.push(item),
             Some("delete") => {
-                gone.insert(identity(&item, key).ok_or_else(|| no_key(&item, key))?);
+                deleted.insert(identity(&item, key).ok_or_else(|| no_key(&item, key))?);
             }
             Some("replace") => replace = true,
             Some("merge") => return Err(unprocessable("merging lists cannot yet be specified in the patch")),
@@ -207,16 +213,17 @@ fn directives_of_items(old: Vec<Value>, patch: Vec<Value>, key: &str) -> Result<
     if replace {
         return Ok((drop_from_list(rest), Vec::new()));
     }
-    let stays = |item: &Value| gone.is_empty() || identity(item, key).is_none_or(|id| !gone.contains(&id));
+    let stays = |item: &Value| deleted.is_empty() || identity(item, key).is_none_or(|id| !deleted.contains(&id));
     Ok((old.into_iter().filter(stays).collect(), rest))
 }
 
-/// Items named by `order` in that order, the others in the live list's, one woven into the other as the live list has them.
-fn in_order(items: Vec<Value>, order: &Index<'_>, live: &Index<'_>) -> Vec<Value> {
+/// Sorts the items named in `order` by that order and the others by the live list, then interleaves both by their live
+/// positions.
+fn sort_items(items: Vec<Value>, order: &MergeKeyIndex<'_>, live: &MergeKeyIndex<'_>) -> Vec<Value> {
     let (mut named, mut others) = (Vec::new(), Vec::new());
     for item in items {
-        let at = live.place(&item);
-        match order.place(&item) {
+        let at = live.position(&item);
+        match order.position(&item) {
             Some(place) => named.push((place, at, item)),
             None => others.push((at, item)),
         }
@@ -238,25 +245,25 @@ fn in_order(items: Vec<Value>, order: &Index<'_>, live: &Index<'_>) -> Vec<Value
     out
 }
 
-/// The items of a list by what they are known by; of equals the first counts.
-struct Index<'a> {
+/// The positions of list items by merge key. Of duplicates, the first is used.
+struct MergeKeyIndex<'a> {
     key: &'a str,
-    places: BTreeMap<String, usize>,
+    positions: BTreeMap<String, usize>,
 }
 
-impl<'a> Index<'a> {
+impl<'a> MergeKeyIndex<'a> {
     fn of(list: &[Value], key: &'a str) -> Self {
-        let mut places = BTreeMap::new();
+        let mut positions = BTreeMap::new();
         for (at, item) in list.iter().enumerate() {
             if let Some(id) = identity(item, key) {
-                places.entry(id).or_insert(at);
+                positions.entry(id).or_insert(at);
             }
         }
-        Self { key, places }
+        Self { key, positions }
     }
 
-    fn place(&self, item: &Value) -> Option<usize> {
-        self.places.get(&identity(item, self.key)?).copied()
+    fn position(&self, item: &Value) -> Option<usize> {
+        self.positions.get(&identity(item, self.key)?).copied()
     }
 }
 
@@ -265,12 +272,12 @@ fn identity(item: &Value, key: &str) -> Option<String> {
     if key.is_empty() { Some(item.to_string()) } else { item.get(key).map(Value::to_string) }
 }
 
-fn without(items: Vec<Value>, gone: &[Value]) -> Vec<Value> {
-    let gone: BTreeSet<String> = gone.iter().map(Value::to_string).collect();
-    items.into_iter().filter(|item| !gone.contains(&item.to_string())).collect()
+fn without(items: Vec<Value>, deleted: &[Value]) -> Vec<Value> {
+    let deleted: BTreeSet<String> = deleted.iter().map(Value::to_string).collect();
+    items.into_iter().filter(|item| !deleted.contains(&item.to_string())).collect()
 }
 
-/// What a patch adds where nothing was: without directives, and without nulls, which had nothing to delete.
+/// Removes directives and nulls from a value that the patch adds.
 fn drop_directives(value: Value) -> Value {
     match value {
         Value::Object(members) => Value::Object(drop_from_map(members)),
@@ -284,7 +291,7 @@ fn drop_from_list(items: Vec<Value>) -> Vec<Value> {
     kept.map(drop_directives).collect()
 }
 
-fn drop_from_map(members: Members) -> Members {
+fn drop_from_map(members: JsonObject) -> JsonObject {
     let directive = |name: &str| {
         name == PATCH || name == RETAIN_KEYS || name.starts_with(SET_ORDER) || name.starts_with(DELETE_FROM)
     };
@@ -293,12 +300,12 @@ fn drop_from_map(members: Members) -> Members {
 }
 
 fn unknown(directive: &str, whole: Option<&Value>) -> Status {
-    let whole = Shown(whole.unwrap_or(&Value::Null));
+    let whole = go::plain(whole.unwrap_or(&Value::Null));
     unprocessable(&format!("unknown patch type: {directive} in map: {whole}"))
 }
 
 fn no_key(item: &Value, key: &str) -> Status {
-    unprocessable(&format!("map: {} does not contain declared merge key: {key}", Shown(item)))
+    unprocessable(&format!("map: {} does not contain declared merge key: {key}", go::plain(item)))
 }
 
 fn unprocessable(message: &str) -> Status {

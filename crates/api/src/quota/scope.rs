@@ -1,4 +1,4 @@
-//! Which pods a quota is about: its scopes, and its scopeSelector. A quota with either counts pods only.
+//! Matches pods against a quota's `scopes` and `scopeSelector`. A quota with either counts only pods.
 use serde_json::Value;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Scope {
             "NotTerminating" => !terminating,
             "BestEffort" => best_effort,
             "NotBestEffort" => !best_effort,
-            "CrossNamespacePodAffinity" => crosses(&spec["affinity"]),
+            "CrossNamespacePodAffinity" => has_cross_namespace_affinity(&spec["affinity"]),
             "PriorityClass" => {
                 let class = spec["priorityClassName"].as_str().unwrap_or_default();
                 let listed = self.values.iter().any(|value| value == class);
@@ -50,8 +50,8 @@ impl Scope {
     }
 }
 
-/// Whether a term of pod affinity looks into other namespaces.
-fn crosses(affinity: &Value) -> bool {
+/// Whether a pod affinity or anti-affinity term selects other namespaces.
+fn has_cross_namespace_affinity(affinity: &Value) -> bool {
     let looks = |term: &Value| {
         term["namespaces"].as_array().is_some_and(|list| !list.is_empty()) || !term["namespaceSelector"].is_null()
     };

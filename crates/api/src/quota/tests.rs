@@ -1,4 +1,4 @@
-//! Tables of what is counted, refused and left.
+//! Tests of quota usage, charging and remaining capacity.
 use super::*;
 
 fn quota(hard: Value) -> Value {
@@ -88,7 +88,7 @@ fn scopes_say_which_pods() {
     }
 }
 
-/// A quota as it is kept, of which so many pods are used.
+/// Builds a stored quota with these limits and this usage.
 fn kept(hard: Value, used: Value) -> Arc<Object> {
     let mut value = quota(hard);
     value["status"] = json!({"used": used});
@@ -148,7 +148,7 @@ fn room_is_for_as_many_as_fit() {
     assert_eq!(super::room(&[], taken, 2, &nothing), (2, None));
 }
 
-/// A charge that wrote what stood there already would take no revision, and a count of before would then hold against it.
+/// A charge that left the quota unchanged would keep its revision, and an older recount could then overwrite it.
 #[test]
 fn what_has_gone_is_given_back_by_a_write_of_its_own() {
     let new = pod(json!({}));

@@ -1,8 +1,9 @@
-//! Aggregated ClusterRoles: whose rules are the union of those that their `aggregationRule` selects. It keeps nothing up to date by itself.
+//! Computes the rules of an aggregated ClusterRole: the union of the ClusterRoles that its `aggregationRule` selects. A
+//! controller keeps the stored role up to date.
 use crate::selector::LabelSelector;
 use serde_json::Value;
 
-/// What a ClusterRole selects by labels; `None` if it aggregates nothing, or one of its selectors cannot be read.
+/// Returns the selectors of a role's `aggregationRule`, or `None` if it has no selectors or one is invalid.
 #[must_use]
 pub fn selectors(role: &Value) -> Option<Vec<LabelSelector>> {
     let selectors = role.get("aggregationRule")?.get("clusterRoleSelectors")?.as_array()?;
@@ -10,7 +11,7 @@ pub fn selectors(role: &Value) -> Option<Vec<LabelSelector>> {
     (!selectors.is_empty()).then_some(selectors)
 }
 
-/// All rules of `roles`, which come selector by selector and then by name; each rule once.
+/// Returns the rules of `roles` without duplicates. The caller orders `roles` by selector, then by name.
 pub fn union(roles: impl Iterator<Item = Value>) -> Vec<Value> {
     let mut rules: Vec<Value> = Vec::new();
     for mut role in roles {
@@ -24,7 +25,7 @@ pub fn union(roles: impl Iterator<Item = Value>) -> Vec<Value> {
     rules
 }
 
-/// The rules that `role`, one of `roles`, should have; `roles` are in the order of their names.
+/// Returns the aggregated rules of `role`. `roles` are all ClusterRoles, sorted by name.
 #[must_use]
 pub fn rules(role: &Value, roles: &[Value]) -> Option<Vec<Value>> {
     let name = &role["metadata"]["name"];
@@ -55,6 +56,6 @@ mod tests {
         assert_eq!(rules(&roles[0], &roles), None);
         whole["aggregationRule"]["clusterRoleSelectors"] =
             json!([{"matchExpressions": [{"key": "to", "operator": "Never"}]}]);
-        assert_eq!(rules(&whole, &roles), None, "what cannot be read changes nothing");
+        assert_eq!(rules(&whole, &roles), None, "an invalid selector changes nothing");
     }
 }

@@ -1,27 +1,27 @@
-//! The roles and bindings that every cluster has, as data (`data/access.txt`), and what of them an existing object lacks. It takes nothing
-//! away that somebody added, and changes nothing that says `autoupdate: "false"`.
+//! The default roles and bindings (`data/access.txt`; Kubernetes: `bootstrappolicy`) and their reconciliation, which
+//! keeps additions by users and skips objects annotated with `autoupdate: "false"`.
 use super::rule::{Rule, missing};
 use super::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES, aggregation};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
 const DATA: &str = include_str!("../../data/access.txt");
-/// Whether an object may be completed.
+/// The annotation that turns reconciliation of an object on or off.
 const AUTO_UPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const READ: [&str; 3] = ["get", "list", "watch"];
 const WRITE: [&str; 5] = ["create", "delete", "deletecollection", "patch", "update"];
 
-static OBJECTS: LazyLock<Vec<(&'static str, Value)>> = LazyLock::new(read);
+static OBJECTS: LazyLock<Vec<(&'static str, Value)>> = LazyLock::new(parse_policy);
 
-/// Every role and binding that a cluster begins with, and where it is stored. Aggregated roles have their rules.
+/// Returns each default role and binding with its storage resource. Aggregated roles already have their rules.
 #[must_use]
 pub fn objects() -> &'static [(&'static str, Value)] {
     &OBJECTS
 }
 
-fn read() -> Vec<(&'static str, Value)> {
+fn parse_policy() -> Vec<(&'static str, Value)> {
     let mut objects: Vec<(&'static str, Value)> = Vec::new();
-    // Where the role is that the following rules belong to.
+    // Index of the role that the following rule lines belong to.
     let mut role = 0;
     for line in DATA.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -52,12 +52,12 @@ fn read() -> Vec<(&'static str, Value)> {
             _ => {}
         }
     }
-    aggregated(&mut objects);
+    aggregate_roles(&mut objects);
     objects
 }
 
-/// Gives aggregated roles their rules; some aggregate others that do, so until nothing changes.
-fn aggregated(objects: &mut [(&'static str, Value)]) {
+/// Fills in the rules of aggregated roles. Aggregation can be nested, so this repeats until nothing changes.
+fn aggregate_roles(objects: &mut [(&'static str, Value)]) {
     loop {
         let roles = objects.iter().filter(|(resource, _)| *resource == CLUSTER_ROLES).map(|(_, role)| role.clone());
         let mut roles: Vec<Value> = roles.collect();
@@ -74,7 +74,7 @@ fn aggregated(objects: &mut [(&'static str, Value)]) {
     }
 }
 
-/// `place` is a name, or a namespace and a name.
+/// `place` is `name` or `namespace/name`.
 fn object(kind: &str, place: &str, member: &str) -> Value {
     let (namespace, name) = place.split_once('/').unwrap_or(("", place));
     let mut object = json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": {"name": name,
@@ -145,8 +145,11 @@ fn rule(words: &[&str]) -> Rule {
     }
 }
 
-/// `existing` with what it lacks of `expected`: labels, annotations, rules, selectors, subjects. `None` if it lacks nothing, or is not to be
-/// completed. A binding that binds another role is given back as `expected`: the caller must make it anew, for its role cannot change.
+/// Returns `existing` plus the labels, annotations, rules, selectors and subjects of `expected` that it lacks, or
+/// `None` if it is complete or has auto-update off.
+///
+/// For a binding to a different role it returns `expected`. The caller must recreate that binding, because `roleRef` is
+/// immutable.
 #[must_use]
 pub fn completed(expected: &Value, existing: &Value) -> Option<Value> {
     if existing["metadata"]["annotations"][AUTO_UPDATE] == "false" {
@@ -165,19 +168,19 @@ pub fn completed(expected: &Value, existing: &Value) -> Option<Value> {
     }
     let selectors = "/aggregationRule/clusterRoleSelectors";
     if expected.pointer(selectors).is_some() {
-        let lacking = lacking(expected.pointer(selectors), existing.pointer(selectors));
+        let lacking = missing_items(expected.pointer(selectors), existing.pointer(selectors));
         append(&mut complete["aggregationRule"]["clusterRoleSelectors"], lacking);
     } else if expected.get("rules").is_some() {
         let more = missing(&Rule::all_of(existing), &Rule::all_of(expected));
         append(&mut complete["rules"], more.iter().map(Rule::to_value).collect());
     }
     if expected.get("subjects").is_some() {
-        append(&mut complete["subjects"], lacking(expected.get("subjects"), existing.get("subjects")));
+        append(&mut complete["subjects"], missing_items(expected.get("subjects"), existing.get("subjects")));
     }
     (complete != *existing).then_some(complete)
 }
 
-fn lacking(expected: Option<&Value>, existing: Option<&Value>) -> Vec<Value> {
+fn missing_items(expected: Option<&Value>, existing: Option<&Value>) -> Vec<Value> {
     let existing = existing.and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let expected = expected.and_then(Value::as_array).into_iter().flatten();
     expected.filter(|item| !existing.contains(item)).cloned().collect()
@@ -283,6 +286,6 @@ mod tests {
         let edit = named(CLUSTER_ROLES, "edit");
         let mut existing = edit.clone();
         existing["rules"] = json!([]);
-        assert_eq!(completed(edit, &existing), None, "the rules of an aggregated role are its controller's");
+        assert_eq!(completed(edit, &existing), None, "only the aggregation controller sets these rules");
     }
 }

@@ -1,14 +1,14 @@
-//! One rule of a role (a PolicyRule): what it allows, and whether it covers another. It never asks whose it is.
+//! A PolicyRule: matching it against a request, and comparing rules for the escalation check.
 use crate::limits::RULE_PARTS_MAX;
 use serde_json::{Value, json};
 
-/// What a role allows: verbs on resources, or on paths that are none.
+/// Allows verbs on resources or on non-resource URLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
     pub verbs: Vec<Box<str>>,
     pub groups: Vec<Box<str>>,
     pub resources: Vec<Box<str>>,
-    /// Empty: all of them.
+    /// An empty list allows every name.
     pub names: Vec<Box<str>>,
     pub paths: Vec<Box<str>>,
 }
@@ -24,7 +24,7 @@ fn has_or_all(list: &[Box<str>], text: &str) -> bool {
 }
 
 impl Rule {
-    /// The rule that `value` (of a Role's `rules`) says.
+    /// Parses one item of a role's `rules`.
     #[must_use]
     pub fn of(value: &Value) -> Self {
         let list = |member: &str| {
@@ -46,7 +46,7 @@ impl Rule {
         role.get("rules").and_then(Value::as_array).into_iter().flatten().map(Self::of).collect()
     }
 
-    /// As a role holds it.
+    /// Returns the rule as an item of a role's `rules`.
     #[must_use]
     pub fn to_value(&self) -> Value {
         let mut value = json!({ "verbs": self.verbs });
@@ -62,7 +62,7 @@ impl Rule {
         value
     }
 
-    /// Whether it allows `verb` on a resource. `subresource` and `name` may be empty.
+    /// Whether the rule allows `verb` on a resource. `subresource` and `name` may be empty.
     #[must_use]
     pub fn allows(&self, verb: &str, group: &str, resource: &str, subresource: &str, name: &str) -> bool {
         has_or_all(&self.verbs, verb)
@@ -71,13 +71,13 @@ impl Rule {
             && (self.names.is_empty() || has(&self.names, name))
     }
 
-    /// Whether it allows `verb` on a path that is no resource.
+    /// Whether the rule allows `verb` on a non-resource URL.
     #[must_use]
     pub fn allows_path(&self, verb: &str, path: &str) -> bool {
         has_or_all(&self.verbs, verb) && self.paths.iter().any(|known| path_covers(known, path))
     }
 
-    /// Whether it allows all that `other` does. May say no of what only together with other rules it would.
+    /// Whether this rule alone allows everything that `other` allows.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         let all = |mine: &[Box<str>], theirs: &[Box<str>]| has(mine, ALL) || theirs.iter().all(|text| has(mine, text));
@@ -97,7 +97,8 @@ impl Rule {
             && other.paths.iter().all(|path| self.paths.iter().any(|known| path_covers(known, path)))
     }
 
-    /// It in parts of one verb, group, resource and name, or one verb and path; whole where that were too many.
+    /// Splits the rule into rules of one verb, group, resource and name, or one verb and path. A rule that would have
+    /// more than `RULE_PARTS_MAX` parts is returned whole.
     #[must_use]
     pub fn parts(&self) -> Vec<Self> {
         let counts = [&self.verbs, &self.groups, &self.resources].map(|list| list.len());
@@ -133,7 +134,7 @@ impl Rule {
         parts
     }
 
-    /// As Kubernetes shows it to who may not grant it.
+    /// Formats the rule as Kubernetes' escalation error does.
     #[must_use]
     pub fn shown(&self) -> String {
         let lists = [
@@ -150,7 +151,7 @@ impl Rule {
         format!("{{{}}}", shown.collect::<Vec<_>>().join(", "))
     }
 
-    /// Its group, resource and name if it has one of each (or no name) and nothing else.
+    /// Returns group, resource and name if the rule has one group, one resource, at most one name and no paths.
     fn simple(&self) -> Option<(&str, &str, Option<&str>)> {
         match (&self.groups[..], &self.resources[..], &self.names[..], self.paths.is_empty()) {
             ([group], [resource], [], true) => Some((group, resource, None)),
@@ -160,7 +161,7 @@ impl Rule {
     }
 }
 
-/// `*`, `pods`, `pods/log`, `*/scale`: whether it means the resource.
+/// Whether a pattern (`*`, `pods`, `pods/log`, `*/scale`) matches the resource and subresource.
 fn matches(known: &str, resource: &str, subresource: &str) -> bool {
     if known == ALL {
         return true;
@@ -171,19 +172,19 @@ fn matches(known: &str, resource: &str, subresource: &str) -> bool {
     known.split_once('/').is_some_and(|(of, sub)| sub == subresource && (of == ALL || of == resource))
 }
 
-/// Whether a path of a rule, which may end with `*`, covers another or a request's.
+/// Whether a rule's path, which may end with `*`, matches `path`.
 fn path_covers(known: &str, path: &str) -> bool {
     known == ALL || known == path || known.ends_with('*') && path.starts_with(known.trim_end_matches('*'))
 }
 
-/// What of `wanted` the rules `have` do not cover, in parts.
+/// Returns the parts of `wanted` that no rule in `have` covers.
 #[must_use]
 pub fn missing(have: &[Rule], wanted: &[Rule]) -> Vec<Rule> {
     let parts = wanted.iter().flat_map(Rule::parts);
     parts.filter(|part| !have.iter().any(|rule| rule.covers(part))).collect()
 }
 
-/// Fewer rules that say the same: the verbs of one group, resource and name together.
+/// Merges the verbs of rules that have the same group, resource and name.
 #[must_use]
 pub fn compact(rules: &[Rule]) -> Vec<Rule> {
     let mut compacted: Vec<Rule> = Vec::new();

@@ -1,6 +1,6 @@
-//! The members of an object of a built-in kind: unknown ones are taken out and named, wrong types refused, and what Kubernetes'
-//! decoder would not keep (nulls, zeros that mean absence, empty lists) goes, so that equal objects have equal bytes.
-//! It fills in nothing.
+//! Checks an object of a built-in kind against its message, like Kubernetes' typed decoder. It removes and reports
+//! unknown fields, rejects wrong types, and drops nulls, empty lists and zeros that mean unset, so that equal objects
+//! have equal bytes.
 use crate::format::base64;
 use crate::limits::COMPLAINTS_MAX;
 use crate::quantity;
@@ -8,24 +8,24 @@ use crate::schema::structure::{Field, Message, Shape, Type, message};
 use crate::validation::path;
 use serde_json::{Map, Value};
 
-/// What a walk finds.
-struct Walk {
+/// The state of one traversal.
+struct FieldChecker {
     unknown: Vec<String>,
-    /// Names of the struct fields from the root, as Go's decoder reports them: no list places, no map keys.
+    /// The struct field names from the root, without list indices and map keys, as Go's decoder reports them.
     stack: Vec<&'static str>,
 }
 
-/// Checks `value` as an object of `message`; returns the paths of unknown members, which are gone from it.
+/// Checks `value` against `message`. Removes unknown fields and returns their paths.
 ///
 /// # Errors
-/// What the decoder says of the first value of a wrong type.
+/// The message of Go's decoder for the first value of a wrong type.
 pub fn check(message: &'static Message, value: &mut Value) -> Result<Vec<String>, String> {
-    let mut walk = Walk { unknown: Vec::new(), stack: Vec::new() };
+    let mut walk = FieldChecker { unknown: Vec::new(), stack: Vec::new() };
     walk.object(message, value, "")?;
     Ok(walk.unknown)
 }
 
-impl Walk {
+impl FieldChecker {
     fn object(&mut self, message: &'static Message, value: &mut Value, path: &str) -> Result<(), String> {
         let Value::Object(members) = value else {
             return Err(self.mismatch(value, "", &format!("v1.{}", message.short())));
@@ -37,7 +37,7 @@ impl Walk {
                     let found = members.get(&name).cloned().unwrap_or_default();
                     return Err(format!(
                         "json: cannot unmarshal {} into Go struct field {}.{name} of type string",
-                        word(&found),
+                        json_type(&found),
                         message.short()
                     ));
                 }
@@ -62,7 +62,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Whether the member stays.
+    /// Checks one field and returns whether to keep it.
     fn field(
         &mut self,
         owner: &'static Message,
@@ -96,7 +96,7 @@ impl Walk {
         }
     }
 
-    /// An item of a list or map: it stays even if it is a zero; a null is the zero of its type.
+    /// Checks an item of a list or map. Zeros are kept, and null becomes the zero value.
     fn element(
         &mut self,
         owner: &'static Message,
@@ -137,16 +137,16 @@ impl Walk {
             Type::IntOrString => {
                 value.is_string() || value.as_i64().is_some_and(|number| i32::try_from(number).is_ok())
             }
-            Type::Quantity => return quantity_in(value).map(|()| true),
-            Type::Time => return time_in(value, 0).map(|()| !value.is_null()),
-            Type::MicroTime => return time_in(value, 6).map(|()| !value.is_null()),
+            Type::Quantity => return normalize_quantity(value).map(|()| true),
+            Type::Time => return normalize_time(value, 0).map(|()| !value.is_null()),
+            Type::MicroTime => return normalize_time(value, 6).map(|()| !value.is_null()),
             Type::Duration => value.is_string(),
-            Type::Bytes => return bytes_in(value).then_some(true).ok_or_else(|| self.bad_bytes(value, owner)),
+            Type::Bytes => return is_base64(value).then_some(true).ok_or_else(|| self.bad_bytes(value, owner)),
         };
         if !fits {
             return Err(self.mismatch(value, owner.short(), go_type(field.kind)));
         }
-        // A number or text is a pointer everywhere: its zero counts, but for the port that nobody means.
+        // An IntOrString is a pointer, so its zero is significant. The exception is `targetPort`.
         let counts = field.keeps_zero || field.kind == Type::IntOrString && field.name != "targetPort";
         Ok(counts || !is_zero(value))
     }
@@ -178,7 +178,7 @@ impl Walk {
 
     fn mismatch(&self, value: &Value, owner: &str, wanted: &str) -> String {
         let number = value.as_number().filter(|_| matches!(wanted, "int32" | "int64"));
-        let found = number.map_or_else(|| word(value).to_owned(), |number| format!("number {number}"));
+        let found = number.map_or_else(|| json_type(value).to_owned(), |number| format!("number {number}"));
         if self.stack.is_empty() {
             return format!("json: cannot unmarshal {found} into Go value of type {wanted}");
         }
@@ -208,7 +208,7 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-fn word(value: &Value) -> &'static str {
+fn json_type(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
         Value::Bool(_) => "bool",
@@ -241,7 +241,7 @@ fn go_type(kind: Type) -> &'static str {
     }
 }
 
-fn quantity_in(value: &mut Value) -> Result<(), String> {
+fn normalize_quantity(value: &mut Value) -> Result<(), String> {
     let text = match value {
         Value::String(text) => text.trim().to_owned(),
         Value::Number(number) => number.to_string(),
@@ -252,10 +252,10 @@ fn quantity_in(value: &mut Value) -> Result<(), String> {
     Ok(())
 }
 
-/// RFC 3339 in UTC with that many digits behind the second; an empty text is no time.
-fn time_in(value: &mut Value, digits: u8) -> Result<(), String> {
+/// Normalizes a time to RFC 3339 in UTC with `digits` decimals. An empty string becomes null.
+fn normalize_time(value: &mut Value, digits: u8) -> Result<(), String> {
     let Value::String(text) = value else {
-        return Err(format!("json: cannot unmarshal {} into Go value of type string", word(value)));
+        return Err(format!("json: cannot unmarshal {} into Go value of type string", json_type(value)));
     };
     if text.is_empty() {
         *value = Value::Null;
@@ -276,7 +276,7 @@ fn time_in(value: &mut Value, digits: u8) -> Result<(), String> {
 }
 
 /// Whether it is base64.
-fn bytes_in(value: &Value) -> bool {
+fn is_base64(value: &Value) -> bool {
     value.as_str().is_some_and(|text| base64::decode(text).is_some())
 }
 

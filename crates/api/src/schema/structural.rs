@@ -1,5 +1,5 @@
-//! The structural schema of a CustomResourceDefinition (apiextensions.k8s.io/v1): read once, then used to prune, to default and to
-//! validate objects. It never looks an object up and never decides what is written.
+//! The structural schema of a CustomResourceDefinition (apiextensions.k8s.io/v1). It is parsed once, then used to
+//! prune, default and validate objects.
 mod all_of;
 mod check;
 mod default;
@@ -12,7 +12,7 @@ mod prune;
 pub use lint::lint;
 
 use crate::validation::errors::FieldErrors;
-use node::Node;
+use node::SchemaNode;
 use serde_json::Value;
 
 /// The schema of one version of a custom kind.
@@ -20,11 +20,11 @@ use serde_json::Value;
 pub struct Structural {
     /// `openAPIV3Schema` as it was written.
     pub source: Value,
-    root: Node,
+    root: SchemaNode,
 }
 
 impl Structural {
-    /// Reads `openAPIV3Schema`; what is wrong with it goes to `problems`, below `path`.
+    /// Parses `openAPIV3Schema`, and reports errors under `path`.
     #[must_use]
     pub fn read(source: &Value, path: &str, problems: &mut FieldErrors) -> Self {
         Self { root: node::read(source, path, problems), source: source.clone() }
@@ -32,16 +32,16 @@ impl Structural {
 
     /// The schema of the object itself.
     #[must_use]
-    pub fn root(&self) -> &Node {
+    pub fn root(&self) -> &SchemaNode {
         &self.root
     }
 
-    /// Takes out what the schema does not know, and writes numbers as Go does; the paths of what is gone.
+    /// Removes unknown fields and returns their paths. Also normalizes numbers as Go does.
     pub fn prune(&self, value: &mut Value) -> Vec<String> {
-        let mut gone = Vec::new();
-        prune::whole_numbers(value);
-        prune::root(&self.root, value, &mut gone);
-        gone
+        let mut pruned = Vec::new();
+        prune::normalize_numbers(value);
+        prune::root(&self.root, value, &mut pruned);
+        pruned
     }
 
     /// Fills in the schema's `default`s.
@@ -49,18 +49,12 @@ impl Structural {
         default::root(&self.root, value);
     }
 
-    /// Whether it has any default to fill in.
-    #[must_use]
-    pub fn fills(&self) -> bool {
-        self.root.fills
-    }
-
-    /// Everything in `value` that the schema does not allow; what is as it was in `old` was good enough when it was written (KEP-4008).
+    /// Validates `value`. Parts that are unchanged from `old` are skipped (validation ratcheting, KEP-4008).
     pub fn check(&self, value: &Value, old: Option<&Value>, problems: &mut FieldErrors) {
         check::root(&self.root, value, old, problems);
     }
 
-    /// Objects within the object that have an `apiVersion`, a `kind` and metadata of their own, and their paths.
+    /// Returns the embedded resources in `value`, with their paths.
     #[must_use]
     pub fn embedded<'v>(&self, value: &'v Value) -> Vec<(String, &'v Value)> {
         let mut found = Vec::new();

@@ -1,9 +1,10 @@
-//! The structure of the built-in kinds, read once from `data/fields.txt`: members, types, protobuf numbers, merge keys.
-//! It never sees an object.
+//! The messages of the built-in kinds, parsed once from `data/fields.txt`: fields, types, protobuf numbers and merge
+//! keys.
 //!
-//! The file: a line per message (`api.core.v1.PodSpec`, `atomic` if server-side apply takes it whole), below it a line per member:
-//! number, JSON name (`~`: its members stand in the parent), type (`[]` list, `{}` map, `!` a zero that means something),
-//! then `p=` patch strategy and merge key, `l=` list type and keys, `m=` map type. A type without a dot is of the same package.
+//! The file has a line per message (`api.core.v1.PodSpec`, with `atomic` if server-side apply treats it as one value),
+//! followed by a line per field: number, JSON name (`~` for an inlined message), type (`[]` list, `{}` map, `!` if zero
+//! differs from unset), then `p=` patch strategy and merge key, `l=` list type and keys, `m=` map type. A type without
+//! a dot is in the same package.
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -22,18 +23,18 @@ pub struct Message {
     pub name: &'static str,
     /// By protobuf number.
     pub fields: Vec<Field>,
-    /// Server-side apply takes it as a whole.
+    /// Server-side apply treats it as one value.
     pub atomic: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
     pub number: u32,
-    /// Empty if the message's members stand in the parent.
+    /// Empty for an inlined message.
     pub name: &'static str,
     pub shape: Shape,
     pub kind: Type,
-    /// A zero that was written means something other than its absence.
+    /// An explicit zero differs from unset.
     pub keeps_zero: bool,
     pub patch: Patch,
     pub list: &'static str,
@@ -69,7 +70,7 @@ pub enum Type {
     Any,
     /// A list of strings that protobuf wraps in a message: ExtraValue, Verbs.
     Strings,
-    /// A schema, or several, or a bool: three shapes of JSONSchemaProps' members.
+    /// A schema or an alternative: `array` of schemas, `bool` or `strings`. Used by JSONSchemaProps.
     SchemaOr(&'static str),
 }
 
@@ -79,7 +80,7 @@ pub struct Patch {
     pub merge: bool,
     pub replace: bool,
     pub retain_keys: bool,
-    /// Member that tells list items apart; empty for lists of scalars.
+    /// The merge key of list items; empty for lists of scalars.
     pub key: &'static str,
 }
 
@@ -90,7 +91,7 @@ pub fn message(name: &str) -> Option<&'static Message> {
     structure.messages.get(name)
 }
 
-/// A hash of the whole table: what is made of it may be kept as long as this does not change.
+/// Returns a hash of the whole table, as a cache key for documents built from it.
 #[must_use]
 pub fn fingerprint() -> &'static str {
     static HASH: LazyLock<String> = LazyLock::new(|| blake3::hash(TEXT.as_bytes()).to_hex().to_string());
@@ -104,7 +105,7 @@ pub fn messages() -> impl Iterator<Item = &'static Message> {
 }
 
 impl Message {
-    /// The field of that JSON name, its own or one whose message is inlined.
+    /// Finds a field by its JSON name, including the fields of inlined messages.
     #[must_use]
     pub fn field(&'static self, name: &str) -> Option<&'static Field> {
         self.fields.iter().find(|field| field.name == name && !name.is_empty()).or_else(|| {
@@ -113,7 +114,7 @@ impl Message {
         })
     }
 
-    /// All JSON members, inlined ones included.
+    /// Returns all JSON fields, including those of inlined messages.
     #[must_use]
     pub fn members(&'static self) -> Vec<&'static Field> {
         let mut all = Vec::new();
@@ -155,7 +156,7 @@ impl Field {
     }
 }
 
-/// What follows the last dot.
+/// Returns the name without its package.
 #[must_use]
 pub fn short(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)

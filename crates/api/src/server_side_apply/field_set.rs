@@ -1,11 +1,11 @@
-//! A set of places in an object, as a tree: `FieldsV1`. It knows no schema.
+//! A set of field paths, stored as a tree and serialized as `FieldsV1` (upstream: `fieldpath.Set`).
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// One step into an object.
+/// One element of a field path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PathElement {
-    /// A member: `f:name`.
+    /// A field: `f:name`.
     Field(String),
     /// A list's item by its keys, as JSON: `k:{"name":"c"}`.
     Key(String),
@@ -26,7 +26,7 @@ impl PathElement {
         let (what, rest) = text.split_once(':')?;
         match what {
             "f" => Some(Self::Field(rest.to_owned())),
-            // Read and written again, so that equal keys are equal text.
+            // Normalize the JSON, so that equal keys have equal text.
             "k" => Some(Self::Key(serde_json::from_str::<Value>(rest).ok()?.to_string())),
             "v" => Some(Self::Value(serde_json::from_str::<Value>(rest).ok()?.to_string())),
             _ => None,
@@ -34,7 +34,7 @@ impl PathElement {
     }
 }
 
-/// As conflicts name it: `.spec.containers[name="c"].image`.
+/// The notation of conflict messages: `.spec.containers[name="c"].image`.
 impl std::fmt::Display for PathElement {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -49,7 +49,7 @@ impl std::fmt::Display for PathElement {
     }
 }
 
-/// Places: this one (`member`), and those below.
+/// A tree node: `member` says whether its own path is in the set, `below` holds the longer paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldSet {
     pub member: bool,
@@ -57,7 +57,7 @@ pub struct FieldSet {
 }
 
 impl FieldSet {
-    /// Deeper sets than this are not read: a client wrote them.
+    /// Bounds the recursion on sets that clients send.
     const DEPTH_MAX: usize = 64;
 
     #[must_use]
@@ -65,7 +65,7 @@ impl FieldSet {
         !self.member && self.below.values().all(Self::is_empty)
     }
 
-    /// The set below `step`, made if it is not there.
+    /// Returns the child at `step`, creating it if needed.
     pub fn at(&mut self, step: PathElement) -> &mut Self {
         self.below.entry(step).or_default()
     }
@@ -81,20 +81,21 @@ impl FieldSet {
         all
     }
 
-    /// Whether every place of `other` is one of this set.
+    /// Whether `other` is a subset of this set.
     #[must_use]
-    pub fn covers(&self, other: &Self) -> bool {
+    pub fn is_superset(&self, other: &Self) -> bool {
         let below = |(step, theirs): (&PathElement, &Self)| match self.below.get(step) {
-            Some(mine) => mine.covers(theirs),
+            Some(mine) => mine.is_superset(theirs),
             None => theirs.is_empty(),
         };
         (self.member || !other.member) && other.below.iter().all(below)
     }
 
-    /// Whether a place of `other` is one of this set.
+    /// Whether the sets have a path in common.
     #[must_use]
-    pub fn meets(&self, other: &Self) -> bool {
-        let below = |(step, theirs): (&PathElement, &Self)| self.below.get(step).is_some_and(|mine| mine.meets(theirs));
+    pub fn intersects(&self, other: &Self) -> bool {
+        let below =
+            |(step, theirs): (&PathElement, &Self)| self.below.get(step).is_some_and(|mine| mine.intersects(theirs));
         (self.member && other.member) || other.below.iter().any(below)
     }
 
@@ -114,7 +115,7 @@ impl FieldSet {
         Self { member: self.member && !other.member, below: below.filter(|(_, set)| !set.is_empty()).collect() }
     }
 
-    /// Takes the place at `path` out, not what is below it.
+    /// Removes `path`, but keeps the paths below it.
     pub fn drop_path(&mut self, path: &[&str]) {
         let [first, rest @ ..] = path else {
             self.member = false;
@@ -129,7 +130,7 @@ impl FieldSet {
         }
     }
 
-    /// Every place in it, as conflicts name them.
+    /// Returns all paths, in the notation of conflict messages.
     #[must_use]
     pub fn paths(&self) -> Vec<String> {
         let mut paths = Vec::new();
@@ -146,7 +147,7 @@ impl FieldSet {
         }
     }
 
-    /// As `fieldsV1`.
+    /// Serializes the set as `fieldsV1`.
     #[must_use]
     pub fn to_value(&self) -> Value {
         let mut members = Map::new();
@@ -157,7 +158,7 @@ impl FieldSet {
         Value::Object(members)
     }
 
-    /// Reads `fieldsV1`; what is no step is left out.
+    /// Parses `fieldsV1`, skipping invalid path elements.
     #[must_use]
     pub fn read(value: &Value) -> Self {
         let mut set = Self::read_below(value, 0);
@@ -165,15 +166,15 @@ impl FieldSet {
         set
     }
 
-    /// Whether `value` is `fieldsV1` and nothing else.
+    /// Whether `value` is valid `fieldsV1`.
     #[must_use]
-    pub fn readable(value: &Value) -> bool {
-        Self::readable_below(value, 0)
+    pub fn is_valid(value: &Value) -> bool {
+        Self::is_valid_below(value, 0)
     }
 
-    fn readable_below(value: &Value, depth: usize) -> bool {
+    fn is_valid_below(value: &Value, depth: usize) -> bool {
         let step = |(text, below): (&String, &Value)| {
-            text == "." || (PathElement::read(text).is_some() && Self::readable_below(below, depth + 1))
+            text == "." || (PathElement::read(text).is_some() && Self::is_valid_below(below, depth + 1))
         };
         depth < Self::DEPTH_MAX && value.as_object().is_some_and(|members| members.iter().all(step))
     }
@@ -189,7 +190,7 @@ impl FieldSet {
     }
 }
 
-/// What differs between two objects.
+/// The fields that differ between two objects.
 #[derive(Debug, Default)]
 pub(crate) struct Difference {
     pub(crate) added: FieldSet,
@@ -198,12 +199,12 @@ pub(crate) struct Difference {
 }
 
 impl Difference {
-    /// What has a new value.
+    /// Returns the added and modified fields.
     pub(crate) fn set(&self) -> FieldSet {
         self.added.union(&self.modified)
     }
 
-    /// Takes over what differs below `step`.
+    /// Adds the differences found below `step`.
     pub(crate) fn put(&mut self, step: PathElement, below: Self) {
         let parts =
             [(&mut self.added, below.added), (&mut self.modified, below.modified), (&mut self.removed, below.removed)];

@@ -1,32 +1,31 @@
-//! The order of a merged list: each side's items in its own order, as `structured-merge-diff` interleaves them. It knows places in
-//! lists only.
+//! Computes the order of a merged list, interleaving both sides as `structured-merge-diff` does.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Where an item of the merged list comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum From {
+pub(super) enum Origin {
     Left(usize),
     Right(usize),
     Both(usize, usize),
 }
 
-/// The merged order of two lists of names, each without doubles: the right one's order holds, and what only the left has stays where
-/// it was between what both have, before what is new there on the right.
-pub(super) fn merged<T: Ord>(left: &[T], right: &[T]) -> Vec<From> {
+/// Merges two lists of unique keys. The order of `right` wins. An item only in `left` keeps its position between the
+/// shared items, before any new items of `right` at that position.
+pub(super) fn merge_order<T: Ord>(left: &[T], right: &[T]) -> Vec<Origin> {
     let of_left: BTreeMap<&T, usize> = left.iter().enumerate().map(|(at, name)| (name, at)).collect();
     let in_right: BTreeSet<&T> = right.iter().collect();
-    // What both have, in the order of the right: the next of them is waited for on the left.
+    // The shared items in the order of `right`. The left cursor stops at the next one.
     let mut shared = right.iter().filter(|name| of_left.contains_key(name)).peekable();
     let mut order = Vec::with_capacity(left.len() + right.len());
     let (mut l, mut r) = (0, 0);
     while l < left.len() || r < right.len() {
         match left.get(l) {
             Some(name) if !in_right.contains(name) => {
-                order.push(From::Left(l));
+                order.push(Origin::Left(l));
                 l += 1;
                 continue;
             }
-            // Its turn was before, or comes later.
+            // This shared item is emitted at its position in `right`.
             Some(name) if r == right.len() || shared.peek().is_some_and(|next| *next != name) => {
                 l += 1;
                 continue;
@@ -35,8 +34,8 @@ pub(super) fn merged<T: Ord>(left: &[T], right: &[T]) -> Vec<From> {
         }
         let Some(name) = right.get(r) else { break };
         match of_left.get(name) {
-            Some(place) => order.push(From::Both(*place, r)),
-            None => order.push(From::Right(r)),
+            Some(position) => order.push(Origin::Both(*position, r)),
+            None => order.push(Origin::Right(r)),
         }
         if shared.next_if(|next| *next == name).is_some() && left.get(l) == Some(name) {
             l += 1;
@@ -53,11 +52,11 @@ mod tests {
     #[test]
     fn both_orders_are_kept() {
         let names = |left: &[&str], right: &[&str]| -> Vec<String> {
-            merged(left, right)
+            merge_order(left, right)
                 .into_iter()
                 .map(|from| match from {
-                    From::Left(at) => left[at].to_owned(),
-                    From::Right(at) | From::Both(_, at) => right[at].to_owned(),
+                    Origin::Left(at) => left[at].to_owned(),
+                    Origin::Right(at) | Origin::Both(_, at) => right[at].to_owned(),
                 })
                 .collect()
         };

@@ -1,36 +1,35 @@
-//! `metadata.managedFields`: who owns which places. Read, changed by what somebody did, written again. It sees no other member of
-//! an object.
+//! Parses, updates and writes `metadata.managedFields`.
 use crate::server_side_apply::field_set::{Difference, FieldSet};
 use crate::status::{Cause, Status};
 use serde_json::{Map, Value, json};
 
-/// Updaters that are told apart; what older ones own goes to one name.
+/// The maximum number of `Update` entries. Older ones are merged into `ancient-changes`.
 const UPDATERS_MAX: usize = 10;
 const ANCIENT: &str = "ancient-changes";
 
-/// One who writes, and how.
+/// The author of one write, with its options.
 #[derive(Clone, Copy, Debug)]
 pub struct FieldManager<'a> {
     /// `fieldManager`.
     pub name: &'a str,
-    /// Of the object as it was written.
+    /// The API version of the request.
     pub api_version: &'a str,
     /// Empty for the object itself.
     pub subresource: &'a str,
     /// RFC 3339.
     pub time: &'a str,
-    /// What others own may be taken.
+    /// Take over conflicting fields from other managers.
     pub force: bool,
 }
 
-/// Who owns something. One name that applies and updates is two.
+/// Identifies an entry. `Apply` and `Update` under the same name are different managers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Manager {
     name: String,
     applies: bool,
     api_version: String,
     subresource: String,
-    /// When what it owns last changed.
+    /// When its field set last changed.
     time: String,
 }
 
@@ -58,7 +57,7 @@ impl Manager {
     }
 
     fn is(&self, other: &Self) -> bool {
-        // An applier is one, in whichever version it applies.
+        // The API version is not part of an applier's identity.
         (&self.name, self.applies, &self.subresource) == (&other.name, other.applies, &other.subresource)
             && (self.applies || self.api_version == other.api_version)
     }
@@ -74,23 +73,23 @@ impl Manager {
         Some(Self { name, applies, api_version, subresource: text("subresource"), time: text("time") })
     }
 
-    /// Whether an entry that a client wrote says all that it must, in steps that are ones.
-    fn readable(entry: &Value) -> bool {
+    /// Whether an entry from a client has all required fields and valid path elements.
+    fn is_valid(entry: &Value) -> bool {
         let says = |member: &str| entry[member].as_str().is_some_and(|text| !text.is_empty());
-        says("apiVersion") && entry["fieldsType"] == "FieldsV1" && FieldSet::readable(&entry["fieldsV1"])
+        says("apiVersion") && entry["fieldsType"] == "FieldsV1" && FieldSet::is_valid(&entry["fieldsV1"])
     }
 
     fn operation(&self) -> &'static str {
         if self.applies { "Apply" } else { "Update" }
     }
 
-    /// How Kubernetes sorts them.
+    /// The sort key that Kubernetes uses.
     fn order(&self) -> (&str, &str, &str, &str) {
         (self.operation(), &self.time, &self.name, &self.subresource)
     }
 
-    /// As conflicts name it.
-    fn shown(&self) -> String {
+    /// Formats the manager for conflict messages.
+    fn describe(&self) -> String {
         let mut text = format!("{:?}", self.name);
         if !self.subresource.is_empty() {
             text += &format!(" with subresource {:?}", self.subresource);
@@ -105,24 +104,24 @@ impl Manager {
     }
 }
 
-/// One who owns something.
+/// A manager and the fields that it owns.
 #[derive(Clone, Debug)]
-struct Owner<'o> {
+struct ManagedFieldsEntry<'o> {
     manager: Manager,
     set: FieldSet,
-    /// The entry as it stands in the object, until something of it changes.
+    /// The stored JSON of the entry, reused until the entry changes.
     entry: Option<&'o Value>,
 }
 
 /// All managers of one object.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Managers<'o> {
-    owners: Vec<Owner<'o>>,
-    /// A client named them: their times are not to be believed.
+pub(crate) struct ManagedFields<'o> {
+    owners: Vec<ManagedFieldsEntry<'o>>,
+    /// The entries came from a client, so their times are not trusted.
     sent: bool,
 }
 
-/// The list of an object that says something of its managers.
+/// Returns `metadata.managedFields`, unless it is missing or empty.
 fn entries(object: &Value) -> Option<&Vec<Value>> {
     object.get("metadata")?.get("managedFields")?.as_array().filter(|entries| !entries.is_empty())
 }
@@ -131,27 +130,27 @@ fn read(entry: &Value) -> Option<(Manager, FieldSet)> {
     Some((Manager::read(entry)?, FieldSet::read(entry.get("fieldsV1")?)))
 }
 
-impl<'o> Managers<'o> {
-    /// Those of an object as it is stored.
+impl<'o> ManagedFields<'o> {
+    /// Parses the entries of a stored object.
     pub(crate) fn of(object: &'o Value) -> Self {
-        let owner = |entry| read(entry).map(|(manager, set)| Owner { manager, set, entry: Some(entry) });
+        let owner = |entry| read(entry).map(|(manager, set)| ManagedFieldsEntry { manager, set, entry: Some(entry) });
         Self { owners: entries(object).into_iter().flatten().filter_map(owner).collect(), sent: false }
     }
 
-    /// Those that a client names for an object; `None` if it says nothing of them, what is known, or something that cannot be read.
-    /// One empty entry takes them all away.
-    pub(crate) fn sent(new: &Value, old: &Value) -> Option<Self> {
-        let told = entries(new).filter(|told| Some(*told) != entries(old))?;
-        if let [Value::Object(entry)] = told.as_slice()
+    /// Parses the entries that a client sent. Returns `None` if they are missing, unchanged or invalid. A single empty
+    /// entry clears all managers.
+    pub(crate) fn from_request(new: &Value, old: &Value) -> Option<Self> {
+        let requested = entries(new).filter(|requested| Some(*requested) != entries(old))?;
+        if let [Value::Object(entry)] = requested.as_slice()
             && entry.is_empty()
         {
             return Some(Self { owners: Vec::new(), sent: true });
         }
         let owner = |entry: &Value| {
-            let (manager, set) = read(entry).filter(|_| Manager::readable(entry))?;
-            Some(Owner { manager, set, entry: None })
+            let (manager, set) = read(entry).filter(|_| Manager::is_valid(entry))?;
+            Some(ManagedFieldsEntry { manager, set, entry: None })
         };
-        let owners: Option<Vec<Owner<'_>>> = told.iter().map(owner).collect();
+        let owners: Option<Vec<ManagedFieldsEntry<'_>>> = requested.iter().map(owner).collect();
         owners.map(|owners| Self { owners, sent: true })
     }
 
@@ -167,24 +166,24 @@ impl<'o> Managers<'o> {
         self.owners.iter().find(|owner| owner.manager.is(manager)).map(|owner| &owner.set)
     }
 
-    /// Gives `set` to `manager`, and nothing else.
+    /// Replaces the field set of `manager`.
     pub(crate) fn put(&mut self, manager: &Manager, set: FieldSet) {
         let known = self.owners.iter_mut().find(|owner| owner.manager.is(manager));
         if known.as_ref().is_some_and(|known| known.set == set && known.manager.api_version == manager.api_version) {
             return;
         }
-        let owner = Owner { manager: manager.clone(), set, entry: None };
+        let owner = ManagedFieldsEntry { manager: manager.clone(), set, entry: None };
         match known {
             Some(known) => *known = owner,
             None => self.owners.push(owner),
         }
     }
 
-    /// All others lose what `own` has changed.
+    /// Removes the fields that the applier `own` changed from all other managers.
     ///
     /// # Errors
-    /// 409 that names what they own of it beside what is `allowed`, unless by force.
-    pub(crate) fn yield_to(
+    /// 409 if another manager owns a changed field outside `allowed`, unless `force` is set.
+    pub(crate) fn resolve_conflicts(
         &mut self,
         own: &Manager,
         difference: &Difference,
@@ -192,24 +191,24 @@ impl<'o> Managers<'o> {
         force: bool,
     ) -> Result<(), Status> {
         let changed = difference.set();
-        let others = self.owners.iter().filter(|owner| !owner.manager.is(own) && owner.set.meets(&changed));
-        let paths = |owner: &Owner<'_>| owner.set.intersection(&changed).difference(allowed).paths();
+        let others = self.owners.iter().filter(|owner| !owner.manager.is(own) && owner.set.intersects(&changed));
+        let paths = |owner: &ManagedFieldsEntry<'_>| owner.set.intersection(&changed).difference(allowed).paths();
         let conflicts: Vec<(&Manager, String)> =
             others.flat_map(|owner| paths(owner).into_iter().map(|path| (&owner.manager, path))).collect();
         if !force && !conflicts.is_empty() {
             return Err(conflict(&conflicts));
         }
-        self.lose(own, &changed);
-        self.lose(own, &difference.removed);
+        self.remove_from_others(own, &changed);
+        self.remove_from_others(own, &difference.removed);
         Ok(())
     }
 
-    /// An update: who did it owns what it changed, and nobody else does.
+    /// Makes the updater `own` the only owner of the fields that it changed.
     pub(crate) fn update(&mut self, own: &Manager, difference: &Difference) {
         let changed = difference.set();
-        self.lose(own, &changed);
-        self.lose(own, &difference.removed);
-        let same = |set: &&FieldSet| set.covers(&changed) && !set.meets(&difference.removed);
+        self.remove_from_others(own, &changed);
+        self.remove_from_others(own, &difference.removed);
+        let same = |set: &&FieldSet| set.is_superset(&changed) && !set.intersects(&difference.removed);
         if self.get(own).filter(same).is_none() {
             let before = self.get(own).cloned().unwrap_or_default();
             let owned = before.union(&changed).difference(&difference.removed);
@@ -219,19 +218,19 @@ impl<'o> Managers<'o> {
                 self.put(own, owned);
             }
         }
-        self.forget_ancient();
+        self.merge_oldest_updaters();
     }
 
-    fn lose(&mut self, own: &Manager, gone: &FieldSet) {
-        for owner in self.owners.iter_mut().filter(|owner| !owner.manager.is(own) && owner.set.meets(gone)) {
-            owner.set = owner.set.difference(gone);
+    fn remove_from_others(&mut self, own: &Manager, removed: &FieldSet) {
+        for owner in self.owners.iter_mut().filter(|owner| !owner.manager.is(own) && owner.set.intersects(removed)) {
+            owner.set = owner.set.difference(removed);
             owner.entry = None;
         }
         self.owners.retain(|owner| owner.manager.is(own) || !owner.set.is_empty());
     }
 
-    /// The oldest updaters become one.
-    fn forget_ancient(&mut self) {
+    /// Merges the oldest updaters into one entry.
+    fn merge_oldest_updaters(&mut self) {
         let mut updaters: Vec<usize> = (0..self.owners.len()).filter(|at| !self.owners[*at].manager.applies).collect();
         if updaters.len() <= UPDATERS_MAX {
             return;
@@ -242,24 +241,25 @@ impl<'o> Managers<'o> {
         let mut all = FieldSet::default();
         let mut kept: Option<Manager> = None;
         for at in old {
-            let Owner { manager, set, .. } = self.owners.remove(at);
+            let ManagedFieldsEntry { manager, set, .. } = self.owners.remove(at);
             all = all.union(&set);
             kept = Some(kept.map_or(manager.clone(), |kept| if kept.time < manager.time { manager } else { kept }));
         }
         if let Some(newest) = kept {
             let manager = Manager { name: ANCIENT.into(), subresource: String::new(), ..newest };
-            self.owners.push(Owner { manager, set: all, entry: None });
+            self.owners.push(ManagedFieldsEntry { manager, set: all, entry: None });
         }
     }
 
-    /// Writes them into `new`; those that own what they owned in `old` keep their time.
+    /// Writes the entries into `new`. An entry with the same fields as in `old` keeps its time.
     pub(crate) fn write(mut self, old: &Value, new: &mut Value) {
         if self.sent {
-            self.take_times(&Managers::of(old));
+            self.keep_unchanged_times(&ManagedFields::of(old));
         }
         self.owners.retain(|owner| !owner.set.is_empty());
         self.owners.sort_by(|left, right| left.manager.order().cmp(&right.manager.order()));
-        let whole = |owner: &Owner<'_>| owner.entry.cloned().unwrap_or_else(|| entry(&owner.manager, &owner.set));
+        let whole =
+            |owner: &ManagedFieldsEntry<'_>| owner.entry.cloned().unwrap_or_else(|| entry(&owner.manager, &owner.set));
         let entries: Vec<Value> = self.owners.iter().map(whole).collect();
         let Some(meta) = new.get_mut("metadata").and_then(Value::as_object_mut) else { return };
         if entries.is_empty() {
@@ -269,9 +269,9 @@ impl<'o> Managers<'o> {
         }
     }
 
-    fn take_times(&mut self, before: &Managers<'_>) {
+    fn keep_unchanged_times(&mut self, before: &ManagedFields<'_>) {
         for owner in &mut self.owners {
-            let same = |other: &&Owner<'_>| other.manager.is(&owner.manager) && other.set == owner.set;
+            let same = |other: &&ManagedFieldsEntry<'_>| other.manager.is(&owner.manager) && other.set == owner.set;
             if let Some(known) = before.owners.iter().find(same)
                 && known.manager.api_version == owner.manager.api_version
             {
@@ -300,13 +300,13 @@ fn entry(manager: &Manager, set: &FieldSet) -> Value {
 
 fn conflict(conflicts: &[(&Manager, String)]) -> Status {
     let message = match conflicts {
-        [(manager, path)] => format!("Apply failed with 1 conflict: conflict with {}: {path}", manager.shown()),
+        [(manager, path)] => format!("Apply failed with 1 conflict: conflict with {}: {path}", manager.describe()),
         many => {
-            let mut names: Vec<String> = many.iter().map(|(manager, _)| manager.shown()).collect();
+            let mut names: Vec<String> = many.iter().map(|(manager, _)| manager.describe()).collect();
             names.sort();
             names.dedup();
             let of = |name: &String| {
-                let paths = many.iter().filter(|(manager, _)| manager.shown() == *name);
+                let paths = many.iter().filter(|(manager, _)| manager.describe() == *name);
                 let paths: Vec<String> = paths.map(|(_, path)| format!("- {path}")).collect();
                 format!("conflicts with {name}:\n{}", paths.join("\n"))
             };
@@ -319,7 +319,7 @@ fn conflict(conflicts: &[(&Manager, String)]) -> Status {
         .iter()
         .map(|(manager, path)| Cause {
             reason: "FieldManagerConflict",
-            message: format!("conflict with {}", manager.shown()),
+            message: format!("conflict with {}", manager.describe()),
             field: path.clone(),
         })
         .collect();

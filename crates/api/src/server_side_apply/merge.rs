@@ -1,63 +1,62 @@
-//! Walks over objects along their schema: which places an object says, how two merge, where they differ, what is left when places
-//! are taken out. It knows no owners.
+//! Schema-aware operations on objects: list their fields, merge, compare, and remove fields.
 use crate::format::go;
 use crate::server_side_apply::field_set::{Difference, FieldSet, PathElement};
-use crate::server_side_apply::list_order::{self, From};
-use crate::server_side_apply::schema_path::{Items, NO_KEY, SchemaPath};
+use crate::server_side_apply::list_order::{self, Origin};
+use crate::server_side_apply::schema_path::{ListType, NO_KEY, SchemaPath};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A value as its place sees it.
-enum Form<'v> {
-    /// It has one owner.
+/// A value, classified by its schema.
+enum TypedValue<'v> {
+    /// A scalar or atomic value.
     Leaf,
     Members(&'v Map<String, Value>),
-    /// Items with the steps by which they are told apart, the first of each.
+    /// List items with their path elements. Of duplicates, only the first is included.
     Items(Vec<(PathElement, &'v Value)>),
 }
 
-fn form<'v>(place: SchemaPath<'_>, value: &'v Value) -> Form<'v> {
+fn form<'v>(schema: SchemaPath<'_>, value: &'v Value) -> TypedValue<'v> {
     match value {
-        Value::Object(members) if !matches!(place, SchemaPath::Atomic) => Form::Members(members),
+        Value::Object(members) if !matches!(schema, SchemaPath::Atomic) => TypedValue::Members(members),
         Value::Array(items) => {
-            let told_apart = place.items();
-            let step = |item: &Value| match &told_apart {
-                Items::Whole => None,
-                Items::Values => Some(PathElement::Value(item.to_string())),
-                Items::Keys(keys) => Some(PathElement::Key(place.key(keys, item))),
+            let list_type = schema.items();
+            let step = |item: &Value| match &list_type {
+                ListType::Atomic => None,
+                ListType::Values => Some(PathElement::Value(item.to_string())),
+                ListType::Keys(keys) => Some(PathElement::Key(schema.key(keys, item))),
             };
-            if matches!(told_apart, Items::Whole) {
-                return Form::Leaf;
+            if matches!(list_type, ListType::Atomic) {
+                return TypedValue::Leaf;
             }
-            Form::Items(first_of_each(items.iter().filter_map(|item| Some((step(item)?, item))).collect()))
+            TypedValue::Items(deduplicate(items.iter().filter_map(|item| Some((step(item)?, item))).collect()))
         }
-        _ => Form::Leaf,
+        _ => TypedValue::Leaf,
     }
 }
 
-fn first_of_each(items: Vec<(PathElement, &Value)>) -> Vec<(PathElement, &Value)> {
+fn deduplicate(items: Vec<(PathElement, &Value)>) -> Vec<(PathElement, &Value)> {
     let mut seen = BTreeSet::new();
     let first: Vec<bool> = items.iter().map(|(step, _)| seen.insert(step)).collect();
     items.into_iter().zip(first).filter_map(|(item, first)| first.then_some(item)).collect()
 }
 
-/// Whether each item of each list is told apart from the others; `path` is where `value` stands.
+/// Checks that the items of every keyed list have unique keys. `path` is the path of `value`.
 ///
 /// # Errors
-/// Where one is not.
-pub(super) fn check(place: SchemaPath<'_>, value: &Value, path: &str) -> Result<(), String> {
+/// The first item with a missing or duplicate key.
+pub(super) fn check(schema: SchemaPath<'_>, value: &Value, path: &str) -> Result<(), String> {
     match value {
-        Value::Object(members) if !matches!(place, SchemaPath::Atomic) => {
-            members.iter().try_for_each(|(name, value)| check(place.member(name).0, value, &format!("{path}.{name}")))
+        Value::Object(members) if !matches!(schema, SchemaPath::Atomic) => {
+            members.iter().try_for_each(|(name, value)| check(schema.member(name).0, value, &format!("{path}.{name}")))
         }
         Value::Array(items) => {
-            let told_apart = place.items();
+            let list_type = schema.items();
             let mut seen = BTreeSet::new();
             for (at, item) in items.iter().enumerate() {
-                let step = match &told_apart {
-                    Items::Whole => return Ok(()),
-                    Items::Values => PathElement::Value(item.to_string()),
-                    Items::Keys(keys) => match place.key(keys, item) {
+                let step = match &list_type {
+                    ListType::Atomic => return Ok(()),
+                    ListType::Values => PathElement::Value(item.to_string()),
+                    ListType::Keys(keys) => match schema.key(keys, item) {
                         key if key == NO_KEY => {
                             let why = "associative list with keys has an element that omits all key fields";
                             let more = "(and doesn't have default values for any key fields)";
@@ -69,7 +68,7 @@ pub(super) fn check(place: SchemaPath<'_>, value: &Value, path: &str) -> Result<
                 };
                 let inner = format!("{path}{step}");
                 if matches!(step, PathElement::Key(_)) {
-                    check(place.item(), item, &inner)?;
+                    check(schema.item(), item, &inner)?;
                 }
                 if let Some(twice) = seen.replace(step) {
                     return Err(format!("{path}: duplicate entries for key {twice}"));
@@ -81,38 +80,38 @@ pub(super) fn check(place: SchemaPath<'_>, value: &Value, path: &str) -> Result<
     }
 }
 
-/// Puts every place that `value` says into `set`.
-pub(super) fn fields(place: SchemaPath<'_>, value: &Value, set: &mut FieldSet) {
-    match form(place, value) {
-        Form::Leaf => set.member = true,
-        Form::Members(members) => {
+/// Adds every field path of `value` to `set`.
+pub(super) fn collect_fields(schema: SchemaPath<'_>, value: &Value, set: &mut FieldSet) {
+    match form(schema, value) {
+        TypedValue::Leaf => set.member = true,
+        TypedValue::Members(members) => {
             for (name, value) in members {
-                let (inner, named) = place.member(name);
+                let (inner, named) = schema.member(name);
                 let below = set.at(PathElement::Field(name.clone()));
-                fields(inner, value, below);
+                collect_fields(inner, value, below);
                 let empty = value.as_object().is_some_and(Map::is_empty) || value.as_array().is_some_and(Vec::is_empty);
                 below.member |= !named || value.is_null() || empty;
             }
         }
-        Form::Items(items) => {
+        TypedValue::Items(items) => {
             for (step, item) in items {
                 let by_key = matches!(step, PathElement::Key(_));
                 let below = set.at(step);
                 below.member = true;
                 if by_key {
-                    fields(place.item(), item, below);
+                    collect_fields(schema.item(), item, below);
                 }
             }
         }
     }
 }
 
-/// `live` with all that `config` says.
-pub(super) fn merge(place: SchemaPath<'_>, live: &Value, config: &Value) -> Value {
-    match (form(place, live), form(place, config)) {
-        (Form::Members(live), Form::Members(config)) => {
+/// Returns `live` with `config` merged into it.
+pub(super) fn merge(schema: SchemaPath<'_>, live: &Value, config: &Value) -> Value {
+    match (form(schema, live), form(schema, config)) {
+        (TypedValue::Members(live), TypedValue::Members(config)) => {
             let both = live.iter().map(|(name, live)| {
-                let config = config.get(name).map(|config| merge(place.member(name).0, live, config));
+                let config = config.get(name).map(|config| merge(schema.member(name).0, live, config));
                 (name.clone(), config.unwrap_or_else(|| live.clone()))
             });
             let mut merged: Map<_, _> = both.collect();
@@ -120,12 +119,12 @@ pub(super) fn merge(place: SchemaPath<'_>, live: &Value, config: &Value) -> Valu
             merged.extend(fresh.map(|(name, value)| (name.clone(), value.clone())));
             Value::Object(merged)
         }
-        (Form::Items(live), Form::Items(config)) => {
-            let order = list_order::merged(&steps(&live), &steps(&config));
+        (TypedValue::Items(live), TypedValue::Items(config)) => {
+            let order = list_order::merge_order(&steps(&live), &steps(&config));
             let items = order.into_iter().map(|from| match from {
-                From::Left(at) => live[at].1.clone(),
-                From::Right(at) => config[at].1.clone(),
-                From::Both(left, right) => merge(place.item(), live[left].1, config[right].1),
+                Origin::Left(at) => live[at].1.clone(),
+                Origin::Right(at) => config[at].1.clone(),
+                Origin::Both(left, right) => merge(schema.item(), live[left].1, config[right].1),
             });
             Value::Array(items.collect())
         }
@@ -137,12 +136,12 @@ fn steps<'i>(items: &'i [(PathElement, &Value)]) -> Vec<&'i PathElement> {
     items.iter().map(|(step, _)| step).collect()
 }
 
-/// Where `new` differs from `old`.
-pub(super) fn compare(place: SchemaPath<'_>, old: &Value, new: &Value) -> Difference {
-    differ(place, Some(old), Some(new))
+/// Returns the fields in which `new` differs from `old`.
+pub(super) fn compare(schema: SchemaPath<'_>, old: &Value, new: &Value) -> Difference {
+    compare_optional(schema, Some(old), Some(new))
 }
 
-fn differ<'v>(place: SchemaPath<'_>, old: Option<&'v Value>, new: Option<&'v Value>) -> Difference {
+fn compare_optional<'v>(schema: SchemaPath<'_>, old: Option<&'v Value>, new: Option<&'v Value>) -> Difference {
     let mut difference = Difference::default();
     if old == new {
         return difference;
@@ -153,24 +152,24 @@ fn differ<'v>(place: SchemaPath<'_>, old: Option<&'v Value>, new: Option<&'v Val
         Some(Value::Array(items)) => items.is_empty(),
         Some(_) => false,
     };
-    match (old.map(|old| form(place, old)), new.map(|new| form(place, new))) {
+    match (old.map(|old| form(schema, old)), new.map(|new| form(schema, new))) {
         _ if empty(old) && empty(new) => {}
-        (None | Some(Form::Members(_)), None | Some(Form::Members(_))) => {
+        (None | Some(TypedValue::Members(_)), None | Some(TypedValue::Members(_))) => {
             let (old, new) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
             let added =
                 new.into_iter().flat_map(Map::keys).filter(|name| old.is_none_or(|old| !old.contains_key(*name)));
             for name in old.into_iter().flat_map(Map::keys).chain(added) {
                 let at = |members: Option<&'v Map<String, Value>>| members.and_then(|members| members.get(name));
-                let below = differ(place.member(name).0, at(old), at(new));
+                let below = compare_optional(schema.member(name).0, at(old), at(new));
                 difference.put(PathElement::Field(name.clone()), below);
             }
         }
-        (old @ (None | Some(Form::Items(_))), new @ (None | Some(Form::Items(_)))) => {
+        (old @ (None | Some(TypedValue::Items(_))), new @ (None | Some(TypedValue::Items(_)))) => {
             let (old, new) = (items(old), items(new));
             let steps = old.keys().chain(new.keys().filter(|step| !old.contains_key(*step)));
             for step in steps {
-                let inner = if matches!(step, PathElement::Key(_)) { place.item() } else { SchemaPath::Atomic };
-                let below = differ(inner, old.get(step).copied(), new.get(step).copied());
+                let inner = if matches!(step, PathElement::Key(_)) { schema.item() } else { SchemaPath::Atomic };
+                let below = compare_optional(inner, old.get(step).copied(), new.get(step).copied());
                 difference.put(step.clone(), below);
             }
         }
@@ -182,54 +181,54 @@ fn differ<'v>(place: SchemaPath<'_>, old: Option<&'v Value>, new: Option<&'v Val
     difference
 }
 
-fn items(form: Option<Form<'_>>) -> BTreeMap<PathElement, &Value> {
+fn items(form: Option<TypedValue<'_>>) -> BTreeMap<PathElement, &Value> {
     match form {
-        Some(Form::Items(items)) => items.into_iter().collect(),
+        Some(TypedValue::Items(items)) => items.into_iter().collect(),
         _ => BTreeMap::new(),
     }
 }
 
-/// `set` with every member that the schema names and below which something stands.
-pub(super) fn named(place: SchemaPath<'_>, set: &FieldSet) -> FieldSet {
+/// Returns `set` plus every declared field on the way to its paths (upstream: `EnsureNamedFieldsAreMembers`).
+pub(super) fn with_named_fields(schema: SchemaPath<'_>, set: &FieldSet) -> FieldSet {
     let below = set.below.iter().map(|(step, below)| {
         let (inner, by_name) = match step {
-            PathElement::Field(name) => place.member(name),
-            PathElement::Key(_) | PathElement::Value(_) => (place.item(), false),
+            PathElement::Field(name) => schema.member(name),
+            PathElement::Key(_) | PathElement::Value(_) => (schema.item(), false),
         };
-        let mut below = named(inner, below);
+        let mut below = with_named_fields(inner, below);
         below.member |= by_name;
         (step.clone(), below)
     });
     FieldSet { member: set.member, below: below.collect() }
 }
 
-/// `value` without the places in `gone`; an object or list that is empty then goes as well.
-pub(super) fn remove(place: SchemaPath<'_>, value: Value, gone: &FieldSet) -> Value {
-    remove_below(place, &value, gone).unwrap_or(value)
+/// Removes a set of fields from `value`, and any object or list that becomes empty as a result.
+pub(super) fn remove(schema: SchemaPath<'_>, value: Value, removed: &FieldSet) -> Value {
+    remove_below(schema, &value, removed).unwrap_or(value)
 }
 
-/// What is left; `None` if nothing is.
-fn remove_below(place: SchemaPath<'_>, value: &Value, gone: &FieldSet) -> Option<Value> {
-    let left = |inner: SchemaPath<'_>, step: &PathElement, value: &Value| match gone.below.get(step) {
+/// Returns the remaining value, or `None` if nothing remains.
+fn remove_below(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Option<Value> {
+    let left = |inner: SchemaPath<'_>, step: &PathElement, value: &Value| match removed.below.get(step) {
         Some(below) if below.member => None,
         Some(below) => remove_below(inner, value, below),
         None => Some(value.clone()),
     };
-    match form(place, value) {
-        Form::Leaf => Some(value.clone()),
-        Form::Members(members) => {
+    match form(schema, value) {
+        TypedValue::Leaf => Some(value.clone()),
+        TypedValue::Members(members) => {
             let mut kept = Map::new();
             for (name, value) in members {
-                if let Some(value) = left(place.member(name).0, &PathElement::Field(name.clone()), value) {
+                if let Some(value) = left(schema.member(name).0, &PathElement::Field(name.clone()), value) {
                     kept.insert(name.clone(), value);
                 }
             }
             (!kept.is_empty() || members.is_empty()).then_some(Value::Object(kept))
         }
-        Form::Items(items) => {
+        TypedValue::Items(items) => {
             let mut kept = Vec::new();
             for (step, item) in &items {
-                kept.extend(left(place.item(), step, item));
+                kept.extend(left(schema.item(), step, item));
             }
             (!kept.is_empty() || items.is_empty()).then_some(Value::Array(kept))
         }

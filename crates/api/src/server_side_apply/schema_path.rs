@@ -1,64 +1,66 @@
-//! What is known of a place in an object: how its members and items are told apart. It sees no object.
+//! A position in a kind's schema, which defines how the fields and list items there are merged.
 use crate::kind::{Kind, Schema};
-use crate::schema::structural::node::{Additional, Node, Unique};
+use crate::schema::structural::node::{AdditionalProperties, SchemaNode, Unique};
 use crate::schema::structure::{Field, Message, OBJECT_META, Shape, Type, message};
 use serde_json::{Map, Value};
 
-/// The schema of one place.
+/// The schema of one value in an object.
 #[derive(Clone, Copy, Debug)]
 pub enum SchemaPath<'s> {
-    /// A built-in message, with named members.
+    /// A built-in message with named fields.
     Message(&'static Message),
-    /// A map, whose values are of the message if they are objects.
+    /// A map, with the message of its values if they are objects.
     Map(Option<&'static Message>),
-    /// A list of a built-in message's field.
+    /// A list field of a built-in message.
     List(&'static Field),
-    /// A place of a custom kind's schema; the object itself if the flag is set.
-    Custom(&'s Node, bool),
-    /// It has one owner as a whole.
+    /// A node of a custom kind's schema. The flag marks the root.
+    Custom(&'s SchemaNode, bool),
+    /// A value that is owned as a whole.
     Atomic,
-    /// Nothing is known: objects are taken apart, lists are not.
-    Free,
+    /// No schema: objects are granular, lists are atomic.
+    Untyped,
 }
 
-/// How a list's items are told apart.
+/// How list items are identified (`x-kubernetes-list-type`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Items<'s> {
-    /// They are not: the list has one owner.
-    Whole,
-    /// By their values.
+pub(crate) enum ListType<'s> {
+    /// `atomic`: the list is owned as a whole.
+    Atomic,
+    /// `set`: by value.
     Values,
-    /// By these members.
+    /// `map`: by these key fields.
     Keys(Vec<&'s str>),
 }
 
 impl SchemaPath<'_> {
-    /// The place of a kind's objects.
+    /// Returns the root of a kind's schema.
     #[must_use]
     pub fn of(kind: &Kind) -> SchemaPath<'_> {
         match &kind.schema {
-            Schema::Message(name) => message(name).map_or(SchemaPath::Free, SchemaPath::Message),
+            Schema::Message(name) => message(name).map_or(SchemaPath::Untyped, SchemaPath::Message),
             Schema::Custom(schema) => SchemaPath::Custom(schema.root(), true),
         }
     }
 }
 
 impl<'s> SchemaPath<'s> {
-    /// What stands at member `name`, and whether the schema names that member.
+    /// Returns the schema of the field `name`, and whether it is a declared field rather than a map key.
     pub(crate) fn member(self, name: &str) -> (Self, bool) {
         match self {
-            Self::Message(message) => message.field(name).map_or((Self::Free, true), |field| (Self::at(field), true)),
+            Self::Message(message) => {
+                message.field(name).map_or((Self::Untyped, true), |field| (Self::at(field), true))
+            }
             Self::Map(Some(message)) => (Self::one(message), false),
-            Self::Custom(_, true) if matches!(name, "apiVersion" | "kind") => (Self::Free, true),
+            Self::Custom(_, true) if matches!(name, "apiVersion" | "kind") => (Self::Untyped, true),
             Self::Custom(_, true) if name == "metadata" => {
-                (message(OBJECT_META).map_or(Self::Free, Self::Message), true)
+                (message(OBJECT_META).map_or(Self::Untyped, Self::Message), true)
             }
             Self::Custom(node, _) => match (node.properties.get(name), &node.additional) {
                 (Some(node), _) => (Self::node(node), true),
-                (None, Additional::Of(node)) => (Self::node(node), false),
-                (None, _) => (Self::Free, false),
+                (None, AdditionalProperties::Of(node)) => (Self::node(node), false),
+                (None, _) => (Self::Untyped, false),
             },
-            _ => (Self::Free, false),
+            _ => (Self::Untyped, false),
         }
     }
 
@@ -68,9 +70,9 @@ impl<'s> SchemaPath<'s> {
             Shape::List => Self::Atomic,
             _ if field.map == "atomic" || field.kind == Type::Any => Self::Atomic,
             Shape::Map => Self::Map(field.message()),
-            // A field may take apart what is one whole elsewhere.
-            Shape::One if field.map == "granular" => field.message().map_or(Self::Free, Self::Message),
-            Shape::One => field.message().map_or(Self::Free, Self::one),
+            // A field can make an atomic message granular.
+            Shape::One if field.map == "granular" => field.message().map_or(Self::Untyped, Self::Message),
+            Shape::One => field.message().map_or(Self::Untyped, Self::one),
         }
     }
 
@@ -78,40 +80,40 @@ impl<'s> SchemaPath<'s> {
         if message.atomic { Self::Atomic } else { Self::Message(message) }
     }
 
-    fn node(node: &'s Node) -> Self {
+    fn node(node: &'s SchemaNode) -> Self {
         let listed = &*node.kind == "array" && matches!(node.unique, Unique::No);
         if node.atomic || listed { Self::Atomic } else { Self::Custom(node, false) }
     }
 
-    /// How items of a list here are told apart.
-    pub(crate) fn items(self) -> Items<'s> {
+    /// Returns how the items of this list are identified.
+    pub(crate) fn items(self) -> ListType<'s> {
         match self {
-            Self::List(field) if field.list == "map" => Items::Keys(field.list_keys.split(',').collect()),
-            Self::List(_) => Items::Values,
+            Self::List(field) if field.list == "map" => ListType::Keys(field.list_keys.split(',').collect()),
+            Self::List(_) => ListType::Values,
             Self::Custom(node, _) => match &node.unique {
-                Unique::No => Items::Whole,
-                Unique::Items => Items::Values,
-                Unique::Keys(keys) => Items::Keys(keys.iter().map(|key| &**key).collect()),
+                Unique::No => ListType::Atomic,
+                Unique::Items => ListType::Values,
+                Unique::Keys(keys) => ListType::Keys(keys.iter().map(|key| &**key).collect()),
             },
-            _ => Items::Whole,
+            _ => ListType::Atomic,
         }
     }
 
-    /// The place of a list's item.
+    /// Returns the schema of this list's items.
     pub(crate) fn item(self) -> Self {
         match self {
-            Self::List(field) => field.message().map_or(Self::Free, Self::one),
-            Self::Custom(node, _) => node.items.as_deref().map_or(Self::Free, Self::node),
-            _ => Self::Free,
+            Self::List(field) => field.message().map_or(Self::Untyped, Self::one),
+            Self::Custom(node, _) => node.items.as_deref().map_or(Self::Untyped, Self::node),
+            _ => Self::Untyped,
         }
     }
 
-    /// The keys of an item as canonical JSON, with the schema's defaults for those it does not say; what has none is left out.
+    /// Returns an item's key fields as canonical JSON. A missing key takes its default, or is omitted if it has none.
     pub(crate) fn key(self, keys: &[&str], item: &Value) -> String {
         let mut found = Map::new();
         for &key in keys {
             let default = || match self {
-                // The one key of built-in lists that has a default: of ports.
+                // A port's protocol is the only key of a built-in list that has a default.
                 Self::List(_) if key == "protocol" => Some(Value::from("TCP")),
                 Self::Custom(node, _) => node.items.as_deref()?.properties.get(key)?.default.clone(),
                 _ => None,
@@ -123,5 +125,5 @@ impl<'s> SchemaPath<'s> {
     }
 }
 
-/// The key of an item that says none of them.
+/// The key of an item that has none of its key fields.
 pub(crate) const NO_KEY: &str = "{}";

@@ -1,4 +1,4 @@
-//! Who owns what, as recorded from Kubernetes, and as its rules say.
+//! Tests of field ownership, partly recorded from Kubernetes.
 use super::*;
 use crate::kinds::builtin;
 
@@ -27,14 +27,14 @@ fn deployment(replicas: u32) -> Value {
 
 #[test]
 fn appliers_conflict_and_force_as_recorded() {
-    let place = SchemaPath::of(kind("deployments"));
-    let first = apply(place, None, &deployment(1), writer("m1", "apps/v1")).expect("applies");
+    let schema = SchemaPath::of(kind("deployments"));
+    let first = apply(schema, None, &deployment(1), writer("m1", "apps/v1")).expect("applies");
     let ports = json!({"k:{\"containerPort\":80,\"protocol\":\"TCP\"}": {".": {}, "f:containerPort": {}}});
     let template = json!({"f:metadata": {"f:labels": {"f:a": {}}}, "f:spec": {"f:containers": {"k:{\"name\":\"c\"}":
         {".": {}, "f:image": {}, "f:name": {}, "f:ports": ports}}}});
     let m1 = json!({"f:spec": {"f:replicas": {}, "f:selector": {}, "f:template": template}});
     assert_eq!(owned(&first, "m1"), m1);
-    let refused = apply(place, Some(&first), &deployment(3), writer("m2", "apps/v1")).expect_err("it is m1's");
+    let refused = apply(schema, Some(&first), &deployment(3), writer("m2", "apps/v1")).expect_err("it is m1's");
     assert_eq!(
         (refused.code, refused.message.as_str()),
         (409, "Apply failed with 1 conflict: conflict with \"m1\": .spec.replicas")
@@ -44,17 +44,18 @@ fn appliers_conflict_and_force_as_recorded() {
         ("FieldManagerConflict", ".spec.replicas")
     );
     let forced = FieldManager { force: true, ..writer("m2", "apps/v1") };
-    let second = apply(place, Some(&first), &deployment(3), forced).expect("by force");
+    let second = apply(schema, Some(&first), &deployment(3), forced).expect("by force");
     assert_eq!(second["spec"]["replicas"], 3);
     assert_eq!(owned(&second, "m2"), m1);
     assert_eq!(owned(&second, "m1"), json!({"f:spec": {"f:selector": {}, "f:template": template}}));
-    let again = apply(place, Some(&second), &deployment(3), FieldManager { time: "later", ..forced }).expect("applies");
+    let again =
+        apply(schema, Some(&second), &deployment(3), FieldManager { time: "later", ..forced }).expect("applies");
     assert_eq!(again, second, "what changes nothing changes no time");
 }
 
 #[test]
 fn updates_are_noted_as_recorded() {
-    let place = SchemaPath::of(kind("configmaps"));
+    let schema = SchemaPath::of(kind("configmaps"));
     let object = |data: Value, labels: Option<Value>| {
         let mut object =
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c0", "uid": "u"}, "data": data});
@@ -64,7 +65,7 @@ fn updates_are_noted_as_recorded() {
         object
     };
     let step = |old: Option<&Value>, mut new: Value| {
-        note(place, old, &mut new, writer("unknown", "v1"));
+        note(schema, old, &mut new, writer("unknown", "v1"));
         new
     };
     let made = step(None, object(json!({"k": "v"}), Some(json!({"l": "0"}))));
@@ -86,22 +87,22 @@ fn updates_are_noted_as_recorded() {
 
 #[test]
 fn what_an_applier_no_longer_says_goes_unless_somebody_else_owns_it() {
-    let place = SchemaPath::of(kind("configmaps"));
+    let schema = SchemaPath::of(kind("configmaps"));
     let config =
         |data: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": data});
-    let one = apply(place, None, &config(json!({"a": "1", "b": "1"})), writer("one", "v1")).expect("applies");
-    let two = apply(place, Some(&one), &config(json!({"b": "1"})), writer("two", "v1")).expect("agrees");
-    let less = apply(place, Some(&two), &config(json!({})), writer("one", "v1")).expect("applies");
+    let one = apply(schema, None, &config(json!({"a": "1", "b": "1"})), writer("one", "v1")).expect("applies");
+    let two = apply(schema, Some(&one), &config(json!({"b": "1"})), writer("two", "v1")).expect("agrees");
+    let less = apply(schema, Some(&two), &config(json!({})), writer("one", "v1")).expect("applies");
     assert_eq!(less["data"], json!({"b": "1"}), "two still wants b");
-    let none = apply(place, Some(&less), &config(json!({})), writer("two", "v1")).expect("applies");
+    let none = apply(schema, Some(&less), &config(json!({})), writer("two", "v1")).expect("applies");
     assert!(none.get("data").is_none(), "{none}");
-    // What was written by other ways is nobody's to take away.
+    // An apply does not remove fields that an update wrote.
     let mut by_hand = config(json!({"a": "1", "h": "1"}));
-    note(place, Some(&one), &mut by_hand, writer("kubectl-edit", "v1"));
-    let after = apply(place, Some(&by_hand), &config(json!({"a": "1"})), writer("one", "v1")).expect("applies");
+    note(schema, Some(&one), &mut by_hand, writer("kubectl-edit", "v1"));
+    let after = apply(schema, Some(&by_hand), &config(json!({"a": "1"})), writer("one", "v1")).expect("applies");
     assert_eq!(after["data"], json!({"a": "1", "h": "1"}));
     let refused =
-        apply(place, Some(&after), &config(json!({"h": "2"})), writer("one", "v1")).expect_err("h is another's");
+        apply(schema, Some(&after), &config(json!({"h": "2"})), writer("one", "v1")).expect_err("h is another's");
     assert_eq!(
         refused.message,
         "Apply failed with 1 conflict: conflict with \"kubectl-edit\" using v1 at 2026-11-25T00:00:00Z: .data.h"
@@ -110,11 +111,11 @@ fn what_an_applier_no_longer_says_goes_unless_somebody_else_owns_it() {
 
 #[test]
 fn items_of_lists_are_owned_one_by_one() {
-    let place = SchemaPath::of(kind("services"));
+    let schema = SchemaPath::of(kind("services"));
     let ports = |ports: Value| json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": {"ports": ports}});
     let (web, dns) = (json!({"name": "web", "port": 80}), json!({"name": "dns", "port": 53, "protocol": "UDP"}));
-    let one = apply(place, None, &ports(json!([web])), writer("one", "v1")).expect("applies");
-    let two = apply(place, Some(&one), &ports(json!([dns])), writer("two", "v1")).expect("applies");
+    let one = apply(schema, None, &ports(json!([web])), writer("one", "v1")).expect("applies");
+    let two = apply(schema, Some(&one), &ports(json!([dns])), writer("two", "v1")).expect("applies");
     assert_eq!(
         two["spec"]["ports"],
         json!([dns, web])
@@ -129,14 +130,14 @@ fn items_of_lists_are_owned_one_by_one() {
             .expect("a list")
     );
     assert_eq!(two["spec"]["ports"].as_array().map(Vec::len), Some(2));
-    let gone = apply(place, Some(&two), &ports(json!([])), writer("one", "v1")).expect("applies");
-    assert_eq!(gone["spec"]["ports"], json!([dns]));
-    // Who applies an empty list again changes nothing, not even a time.
-    let none = apply(place, None, &ports(json!([])), writer("one", "v1")).expect("applies");
+    let removed = apply(schema, Some(&two), &ports(json!([])), writer("one", "v1")).expect("applies");
+    assert_eq!(removed["spec"]["ports"], json!([dns]));
+    // Applying an empty list again changes nothing, not even a timestamp.
+    let none = apply(schema, None, &ports(json!([])), writer("one", "v1")).expect("applies");
     let later = FieldManager { time: "2026-11-26T00:00:00Z", ..writer("one", "v1") };
-    assert_eq!(apply(place, Some(&none), &ports(json!([])), later).expect("applies"), none);
-    // The port is no key of this one, its protocol is.
-    assert_eq!(check(place, &ports(json!([{"name": "x"}]))), Ok(()));
+    assert_eq!(apply(schema, Some(&none), &ports(json!([])), later).expect("applies"), none);
+    // This item has no port, but its defaulted protocol is a key.
+    assert_eq!(check(schema, &ports(json!([{"name": "x"}]))), Ok(()));
     let refused = check(SchemaPath::of(kind("pods")), &json!({"spec": {"containers": [{"image": "i"}]}}));
     assert_eq!(
         refused.expect_err("no key"),
@@ -147,25 +148,25 @@ fn items_of_lists_are_owned_one_by_one() {
 
 #[test]
 fn what_was_there_before_anybody_was_noted_is_kept() {
-    let place = SchemaPath::of(kind("configmaps"));
+    let schema = SchemaPath::of(kind("configmaps"));
     let live =
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "uid": "u"}, "data": {"a": "1"}});
     let config = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"b": "2"}});
-    let new = apply(place, Some(&live), &config, writer("one", "v1")).expect("applies");
+    let new = apply(schema, Some(&live), &config, writer("one", "v1")).expect("applies");
     assert_eq!(new["data"], json!({"a": "1", "b": "2"}));
     assert_eq!(owned(&new, "before-first-apply"), json!({"f:data": {"f:a": {}}}));
 }
 
 #[test]
 fn of_many_updaters_the_oldest_become_one() {
-    let place = SchemaPath::of(kind("configmaps"));
+    let schema = SchemaPath::of(kind("configmaps"));
     let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"u0": "1"}});
-    note(place, None, &mut object, FieldManager { time: "2026-11-25T00:00:00Z", ..writer("u0", "v1") });
+    note(schema, None, &mut object, FieldManager { time: "2026-11-25T00:00:00Z", ..writer("u0", "v1") });
     for turn in 1..14 {
         let (name, time) = (format!("u{turn}"), format!("2026-11-25T00:00:{turn:02}Z"));
         let mut new = object.clone();
         new["data"][&name] = "1".into();
-        note(place, Some(&object), &mut new, FieldManager { time: &time, ..writer(&name, "v1") });
+        note(schema, Some(&object), &mut new, FieldManager { time: &time, ..writer(&name, "v1") });
         object = new;
     }
     let entries = object["metadata"]["managedFields"].as_array().expect("managers");
@@ -203,12 +204,12 @@ fn a_list_of_many_values_keeps_its_order_and_the_first_of_equals() {
 
 #[test]
 fn with_the_last_label_the_metadata_does_not_go() {
-    let place = SchemaPath::of(kind("configmaps"));
+    let schema = SchemaPath::of(kind("configmaps"));
     let config = |meta: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"k": "v"}});
     let labelled = config(json!({"name": "c", "labels": {"a": "b"}}));
-    let mut live = apply(place, None, &labelled, writer("m", "v1")).expect("applies");
+    let mut live = apply(schema, None, &labelled, writer("m", "v1")).expect("applies");
     live["metadata"]["uid"] = "u".into();
-    let new = apply(place, Some(&live), &config(json!({"name": "c"})), writer("m", "v1")).expect("applies");
+    let new = apply(schema, Some(&live), &config(json!({"name": "c"})), writer("m", "v1")).expect("applies");
     let meta = &new["metadata"];
     assert_eq!((&meta["name"], &meta["uid"], meta.get("labels")), (&json!("c"), &json!("u"), None));
     assert_eq!(owned(&new, "m"), json!({"f:data": {"f:k": {}}}));

@@ -1,7 +1,7 @@
-//! What of an object nobody owns. It sees no object.
+//! The fields that never appear in managed fields.
 use crate::server_side_apply::field_set::FieldSet;
 
-/// Members that nobody owns: which object it is, and what the server writes.
+/// The object's identity and the metadata that the server sets.
 pub(super) const UNOWNED: [&[&str]; 11] = [
     &["apiVersion"],
     &["kind"],

@@ -1,4 +1,4 @@
-//! How Kubernetes words values in complaints, and small looks into JSON. It judges nothing by itself.
+//! Helpers for validation: reading JSON fields, common checks, and Go's formatting of values in errors.
 use crate::status::Cause;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -7,46 +7,46 @@ use serde_json::Value;
 pub(crate) const IMMUTABLE: &str = "field is immutable";
 const PORT_RANGE: &str = "must be between 1 and 65535, inclusive";
 
-/// A text; absent and empty are the same.
+/// Returns a string field, or `""` if it is missing.
 pub(crate) fn text<'a>(value: &'a Value, member: &str) -> &'a str {
     value[member].as_str().unwrap_or_default()
 }
 
-/// A list; absent and empty are the same.
+/// Returns a list field, or an empty slice if it is missing.
 pub(crate) fn items<'a>(value: &'a Value, member: &str) -> &'a [Value] {
     value[member].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The members of a map; absent and empty are the same.
+/// Iterates over a map field, which may be missing.
 pub(crate) fn members<'a>(value: &'a Value, member: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
     value[member].as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value))
 }
 
-/// A whole number; absent and 0 are the same.
+/// Returns an integer field, or 0 if it is missing.
 pub(crate) fn number(value: &Value, member: &str) -> i64 {
     value[member].as_i64().unwrap_or(0)
 }
 
-/// Complains of a name or value in every word that the check of it found.
+/// Reports an invalid value once for each message.
 pub(crate) fn invalid_each(field: &str, value: &str, details: Vec<String>, errors: &mut FieldErrors) {
     for detail in details {
         errors.invalid_text(field, value, &detail);
     }
 }
 
-/// As `Problems::invalid`, of a value that Kubernetes prints as Go writes it.
+/// Like `FieldErrors::invalid`, for a value that is already formatted.
 pub(crate) fn invalid_formatted(field: &str, shown: &str, detail: &str, errors: &mut FieldErrors) {
     let message = format!("Invalid value: {shown}: {detail}");
     errors.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
 }
 
-/// As `Problems::duplicate`, likewise.
+/// Like `FieldErrors::duplicate`, for a value that is already formatted.
 pub(crate) fn duplicate_formatted(field: &str, shown: &str, errors: &mut FieldErrors) {
     let message = format!("Duplicate value: {shown}");
     errors.causes.push(Cause { reason: "FieldValueDuplicate", message, field: field.into() });
 }
 
-/// As `Problems::unsupported`, in the order in which Kubernetes names what it knows.
+/// Checks that `value` is in `known`. The error lists the supported values in the given order.
 pub(crate) fn one_of(field: &str, value: &str, known: &[&str], errors: &mut FieldErrors) {
     if !known.contains(&value) {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
@@ -55,14 +55,14 @@ pub(crate) fn one_of(field: &str, value: &str, known: &[&str], errors: &mut Fiel
     }
 }
 
-/// A number that is there must not be negative.
+/// Checks that none of the named fields is negative.
 pub(crate) fn not_negative(value: &Value, path: &str, names: &[&str], errors: &mut FieldErrors) {
     for name in names.iter().filter(|name| number(value, name) < 0) {
         errors.invalid(child_path(path, name), &value[*name], "must be greater than or equal to 0");
     }
 }
 
-/// Complains if a member is not what it was.
+/// Reports an error if the value changed.
 pub(crate) fn immutable(old: &Value, new: &Value, path: &str, errors: &mut FieldErrors) {
     if old != new {
         errors.invalid(path, new, IMMUTABLE);
@@ -111,12 +111,12 @@ pub(crate) fn go_selector(selector: &Value) -> String {
     format!("v1.LabelSelector{{MatchLabels:{labels}, MatchExpressions:{expressions}}}")
 }
 
-/// The path of a member; the object itself has none.
+/// Appends a field name to a path, which is empty at the root.
 pub(crate) fn child_path(path: &str, member: &str) -> String {
     if path.is_empty() { member.to_owned() } else { format!("{path}.{member}") }
 }
 
-/// A text that must be there; what is missing is complained of.
+/// Returns a required string field, and reports an error if it is missing.
 pub(crate) fn require_text<'a>(value: &'a Value, member: &str, path: &str, errors: &mut FieldErrors) -> &'a str {
     let found = text(value, member);
     if found.is_empty() {
@@ -125,7 +125,7 @@ pub(crate) fn require_text<'a>(value: &'a Value, member: &str, path: &str, error
     found
 }
 
-/// A text that, where it is there, must be one of the known ones.
+/// Validates an optional enum field.
 pub(crate) fn optional_one_of(value: &Value, member: &str, path: &str, known: &[&str], errors: &mut FieldErrors) {
     let found = text(value, member);
     if !found.is_empty() {
@@ -133,7 +133,7 @@ pub(crate) fn optional_one_of(value: &Value, member: &str, path: &str, known: &[
     }
 }
 
-/// A text that, where it is there, must pass a check of names.
+/// Validates an optional name.
 pub(crate) fn optional_name(
     value: &Value,
     member: &str,
@@ -147,7 +147,7 @@ pub(crate) fn optional_name(
     }
 }
 
-/// A name that must be there and pass a check.
+/// Validates a required name.
 pub(crate) fn require_name(
     value: &Value,
     member: &str,
@@ -161,12 +161,12 @@ pub(crate) fn require_name(
     }
 }
 
-/// The texts of a list.
+/// Returns the strings in a list field.
 pub(crate) fn texts<'a>(value: &'a Value, member: &str) -> Vec<&'a str> {
     items(value, member).iter().map(|item| item.as_str().unwrap_or_default()).collect()
 }
 
-/// The number of a port, at its path.
+/// Checks that a port is between 1 and 65535.
 pub(crate) fn validate_port_number(value: &Value, path: impl Into<String>, errors: &mut FieldErrors) {
     let number = value.as_i64().unwrap_or(0);
     if !(1..=65_535).contains(&number) {
@@ -174,13 +174,13 @@ pub(crate) fn validate_port_number(value: &Value, path: impl Into<String>, error
     }
 }
 
-/// Complains of something that has no value to show.
+/// Reports an invalid field without showing its value.
 pub(crate) fn invalid_without_value(field: &str, detail: &str, errors: &mut FieldErrors) {
     let message = format!("Invalid value: {detail}");
     errors.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
 }
 
-/// The name of a storage or device driver.
+/// Validates the name of a storage or device driver.
 pub(crate) fn validate_driver_name(own: &str, path: &str, errors: &mut FieldErrors) {
     if own.is_empty() {
         errors.required(path, "");

@@ -1,8 +1,8 @@
-//! Problems of single fields, in Kubernetes' words. It never looks for problems itself, and knows no kind.
+//! Collects field errors with Kubernetes' reasons and messages (upstream: `field.ErrorList`).
 use crate::status::Cause;
 use serde_json::Value;
 
-/// Everything wrong with one object.
+/// The validation errors of one object.
 #[derive(Clone, Debug, Default)]
 pub struct FieldErrors {
     pub causes: Vec<Cause>,
@@ -44,14 +44,14 @@ impl FieldErrors {
         self.add("FieldValueNotSupported", &format!("Unsupported value: {}", shown(value)), field, &why);
     }
 
-    /// As `unsupported`, with what is known in the order in which it is given.
+    /// Like `unsupported`, but keeps the order of the supported values.
     pub fn unknown_word(&mut self, field: impl Into<String>, value: &Value, known: &[&str]) {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
         let why = format!("supported values: {}", known.join(", "));
         self.add("FieldValueNotSupported", &format!("Unsupported value: {}", shown(value)), field, &why);
     }
 
-    /// `found` is the name of the type that stands there.
+    /// `found` is the name of the actual type.
     pub fn wrong_type(&mut self, field: impl Into<String>, found: &str, why: &str) {
         self.add("FieldValueTypeInvalid", &format!("Invalid value: {found:?}"), field, why);
     }

@@ -1,17 +1,17 @@
-//! The 422 that lists what is wrong with an object of a kind, in Kubernetes' words. It never looks for problems itself.
+//! Turns field errors into Kubernetes' 422 Invalid status.
 use crate::kind::Kind;
 use crate::status::{Cause, Status};
 pub use crate::validation::errors::FieldErrors;
 
 impl FieldErrors {
     /// # Errors
-    /// 422 if there are any.
+    /// 422 if any error was recorded.
     pub fn refuse(self, kind: &Kind, name: &str) -> Result<(), Status> {
         if self.causes.is_empty() { Ok(()) } else { Err(invalid(kind, name, self.causes)) }
     }
 }
 
-/// `Deployment.apps "x" is invalid: spec.selector: Required value`; several causes stand in brackets.
+/// Builds `Deployment.apps "x" is invalid: spec.selector: Required value`. Several causes are listed in brackets.
 #[must_use]
 pub fn invalid(kind: &Kind, name: &str, causes: Vec<Cause>) -> Status {
     let told: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();

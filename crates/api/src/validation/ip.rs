@@ -1,12 +1,12 @@
-//! Addresses and networks as Kubernetes reads them: older fields forgive zeros in front, younger ones want the canonical form.
-//! It never asks whether an address is free.
+//! Parses and validates IP addresses and CIDRs. As in Kubernetes, legacy fields accept leading zeros, and newer fields
+//! require the canonical form.
 use crate::validation::errors::FieldErrors;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(crate) const INVALID_IP: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
 pub(crate) const INVALID_CIDR: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
 
-/// An address, with or without zeros in front of its numbers.
+/// Parses an IP address, accepting leading zeros.
 pub(crate) fn parse(text: &str) -> Option<IpAddr> {
     if text.contains(':') {
         return text.parse::<Ipv6Addr>().ok().map(IpAddr::V6);
@@ -20,7 +20,7 @@ pub(crate) fn parse(text: &str) -> Option<IpAddr> {
     parts.next().is_none().then(|| IpAddr::V4(Ipv4Addr::from(octets)))
 }
 
-/// A network: its address and how many bits it is.
+/// Parses a CIDR into address and prefix length.
 pub(crate) fn parse_cidr(text: &str) -> Option<(IpAddr, u8)> {
     let (address, bits) = text.split_once('/')?;
     let address = parse(address)?;
@@ -29,14 +29,14 @@ pub(crate) fn parse_cidr(text: &str) -> Option<(IpAddr, u8)> {
     Some((address, bits))
 }
 
-/// Complains of what is no address, as older fields do.
+/// Validates an IP address in a legacy field.
 pub(crate) fn validate_legacy(text: &str, path: &str, errors: &mut FieldErrors) {
     if parse(text).is_none() {
         errors.invalid_text(path, text, INVALID_IP);
     }
 }
 
-/// What younger fields say of an address: it must be written as the machine would write it.
+/// Validates an IP address that must be in canonical form.
 pub(crate) fn check_canonical(text: &str) -> Vec<String> {
     let Some(address) = parse(text) else { return vec![INVALID_IP.into()] };
     if text.parse::<IpAddr>().is_err() {
@@ -54,7 +54,7 @@ pub(crate) fn check_canonical(text: &str) -> Vec<String> {
     }
 }
 
-/// What younger fields say of a network.
+/// Validates a CIDR that must be in canonical form.
 pub(crate) fn check_canonical_cidr(text: &str) -> Vec<String> {
     let Some((address, bits)) = parse_cidr(text) else { return vec![INVALID_CIDR.into()] };
     if text.split('/').next().is_some_and(|address| address.parse::<IpAddr>().is_err()) {
@@ -68,7 +68,7 @@ pub(crate) fn check_canonical_cidr(text: &str) -> Vec<String> {
     if canonical == text { Vec::new() } else { vec![format!("must be in canonical form ({canonical:?})")] }
 }
 
-/// The first address of the network that an address is in.
+/// Clears the host bits of an address.
 pub(crate) fn network_address(address: IpAddr, bits: u8) -> IpAddr {
     match address {
         IpAddr::V4(four) => {
@@ -82,7 +82,7 @@ pub(crate) fn network_address(address: IpAddr, bits: u8) -> IpAddr {
     }
 }
 
-/// An endpoint is no address that means something else: none, this machine, this link.
+/// Rejects unspecified, loopback and link-local addresses, which cannot be endpoints.
 pub(crate) fn validate_not_special(text: &str, path: &str, errors: &mut FieldErrors) {
     let Some(address) = parse(text) else { return };
     let (link, group) = match address {

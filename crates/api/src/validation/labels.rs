@@ -1,4 +1,4 @@
-//! Labels, annotations and label selectors, wherever they stand. It selects nothing.
+//! Validates labels, annotations and label selectors.
 use crate::selector::LabelSelector;
 use crate::validation::checks::{go_selector, invalid_each, invalid_formatted, items, members, text};
 use crate::validation::errors::FieldErrors;
@@ -8,7 +8,7 @@ use serde_json::Value;
 /// Bytes of all annotations of one object, keys and values.
 const ANNOTATIONS_BYTES_MAX: usize = 256 * 1024;
 
-/// The labels in member `member` of `value`.
+/// Validates the label map in a field of `value`.
 pub(crate) fn validate(value: &Value, member: &str, path: &str, errors: &mut FieldErrors) {
     for (key, value) in members(value, member) {
         invalid_each(path, key, names::qualified(key), errors);
@@ -28,7 +28,7 @@ pub(crate) fn validate_annotations(value: &Value, path: &str, errors: &mut Field
     }
 }
 
-/// A LabelSelector object.
+/// Validates a LabelSelector object.
 pub(crate) fn validate_selector(selector: &Value, path: &str, errors: &mut FieldErrors) {
     validate(selector, "matchLabels", &format!("{path}.matchLabels"), errors);
     for (index, expression) in items(selector, "matchExpressions").iter().enumerate() {
@@ -53,7 +53,7 @@ pub(crate) fn validate_selector(selector: &Value, path: &str, errors: &mut Field
     }
 }
 
-/// The selector of a workload: there, not empty, and understood. `of`: what it is for, in words. Gives it to match with.
+/// Validates a workload's selector, which must not be empty, and returns it parsed. `of` names the kind in errors.
 pub(crate) fn validate_workload_selector(spec: &Value, of: &str, errors: &mut FieldErrors) -> Option<LabelSelector> {
     let (own, path) = (&spec["selector"], "spec.selector");
     if own.is_null() {

@@ -1,4 +1,4 @@
-//! Names, labels, annotations, owners and finalizers of every object. What a kind holds beside its metadata is not its business.
+//! Validates object metadata: name, labels, annotations, owner references and finalizers.
 use crate::kind::Kind;
 use crate::kinds::strategy::Strategy;
 use crate::validation::checks::{immutable, invalid_each, items, text};
@@ -6,7 +6,7 @@ use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use serde_json::Value;
 
-/// What may stand without a `/` in a list of finalizers.
+/// Finalizers that need no domain prefix.
 const STANDARD_FINALIZERS: [&str; 3] = ["orphan", "foregroundDeletion", "kubernetes"];
 
 pub(crate) fn validate_create(kind: &Kind, strategy: &Strategy, value: &Value, errors: &mut FieldErrors) {
@@ -33,7 +33,7 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
     for member in ["name", "namespace", "uid", "creationTimestamp"] {
         immutable(&old[member], &new[member], &format!("metadata.{member}"), errors);
     }
-    // What did not change was good enough when it was written.
+    // Unchanged values were validated when they were written.
     if old["labels"] != new["labels"] {
         labels::validate(new, "labels", "metadata.labels", errors);
     }
@@ -45,7 +45,7 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
     }
 }
 
-/// An object within another one, at `path`: it says what it is, and its metadata is what any object's may be.
+/// Validates `apiVersion`, `kind` and `metadata` of the embedded resource at `path`.
 pub(crate) fn validate_embedded(value: &Value, path: &str, errors: &mut FieldErrors) {
     for member in ["apiVersion", "kind"] {
         let at = format!("{path}.{member}");
@@ -84,7 +84,7 @@ pub(crate) fn validate_embedded(value: &Value, path: &str, errors: &mut FieldErr
     labels::validate_annotations(meta, &format!("{path}.annotations"), errors);
 }
 
-/// A prefix may end with a dash: the name that is made of it does not.
+/// Masks a trailing dash in a `generateName`, which is valid because a suffix follows.
 fn mask_trailing_dash(prefix: &str) -> String {
     match prefix.strip_suffix('-') {
         Some(rest) if !rest.is_empty() => {

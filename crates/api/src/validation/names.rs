@@ -1,15 +1,15 @@
-//! Names: what Kubernetes accepts (RFC 1123, RFC 1035), and generated suffixes. It draws no random bits: they are given to it.
+//! Validates names (RFC 1123, RFC 1035) and generates name suffixes from the caller's random bits.
 //!
-//! Each check returns the problems in Kubernetes' own words; an empty list is a good name.
+//! Each check returns Kubernetes' error messages. An empty list means that the name is valid.
 use crate::limits::NAME_BYTES_MAX;
 
-/// Letters and digits of generated suffixes: no vowels, so that no word comes out; no 0, 1, 3, for they look like letters.
+/// The characters of generated suffixes. Vowels are left out to avoid words, as are 0, 1 and 3, which look like vowels.
 const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX_LENGTH: usize = 5;
-/// Longest prefix that leaves room for the suffix in a label of 63.
+/// The longest prefix that fits into a 63-byte label together with the suffix.
 const GENERATED_PREFIX_MAX: usize = 63 - SUFFIX_LENGTH;
 
-/// `generateName` with five characters drawn from `bits`. A prefix that is too long is cut.
+/// Appends five characters derived from `bits` to a `generateName`. A long prefix is truncated.
 #[must_use]
 pub fn generate(prefix: &str, bits: u64) -> String {
     let mut end = prefix.len().min(GENERATED_PREFIX_MAX);
@@ -19,7 +19,7 @@ pub fn generate(prefix: &str, bits: u64) -> String {
     format!("{}{}", &prefix[..end], suffix(bits))
 }
 
-/// Five characters drawn from `bits`, each value of which gives the same suffix for ever.
+/// Returns five characters derived from `bits`. This mapping must never change.
 #[must_use]
 pub fn suffix(bits: u64) -> String {
     let mut rest = bits;
@@ -32,13 +32,13 @@ pub fn suffix(bits: u64) -> String {
     (0..SUFFIX_LENGTH).map(|_| next()).collect()
 }
 
-/// Kubernetes' safe encoding of a number, as pod template hashes are printed.
+/// Kubernetes' `SafeEncodeString`, used for pod template hashes.
 #[must_use]
 pub fn safe(text: &str) -> String {
     text.bytes().map(|byte| char::from(ALPHABET[usize::from(byte) % ALPHABET.len()])).collect()
 }
 
-/// A subdomain: most objects' names.
+/// Validates a DNS subdomain, the name format of most objects.
 #[must_use]
 pub fn subdomain(name: &str) -> Vec<String> {
     let mut problems = too_long(name, NAME_BYTES_MAX);
@@ -53,7 +53,7 @@ pub fn subdomain(name: &str) -> Vec<String> {
     problems
 }
 
-/// A label: namespaces, containers.
+/// Validates a DNS label, as used for namespaces and containers.
 #[must_use]
 pub fn label(name: &str) -> Vec<String> {
     let mut problems = too_long(name, 63);
@@ -68,7 +68,7 @@ pub fn label(name: &str) -> Vec<String> {
     problems
 }
 
-/// A label that starts with a letter (RFC 1035): services.
+/// Validates a DNS label that starts with a letter (RFC 1035), as used for Services.
 #[must_use]
 pub fn label_1035(name: &str) -> Vec<String> {
     let mut problems = too_long(name, 63);
@@ -83,7 +83,7 @@ pub fn label_1035(name: &str) -> Vec<String> {
     problems
 }
 
-/// A path segment: RBAC objects, whose names may hold colons.
+/// Validates a path segment, as used for RBAC objects, whose names may contain colons.
 #[must_use]
 pub fn path_segment(name: &str) -> Vec<String> {
     if name == "." || name == ".." {
@@ -93,7 +93,7 @@ pub fn path_segment(name: &str) -> Vec<String> {
     found.map(|c| format!("may not contain '{c}'")).collect()
 }
 
-/// `prefix/name`, the prefix a subdomain and optional: labels' and annotations' keys, taints, finalizers.
+/// Validates `[prefix/]name`, where the prefix is a subdomain: keys of labels, annotations and taints, and finalizers.
 #[must_use]
 pub fn qualified(key: &str) -> Vec<String> {
     let mut problems = Vec::new();
@@ -125,7 +125,7 @@ const QUALIFIED: &str = "must consist of alphanumeric characters, '-', '_' or '.
                          character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is \
                          '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')";
 
-/// A label's value.
+/// Validates a label value.
 #[must_use]
 pub fn label_value(value: &str) -> Vec<String> {
     let mut problems = too_long(value, 63);
@@ -140,7 +140,7 @@ pub fn label_value(value: &str) -> Vec<String> {
     problems
 }
 
-/// A subdomain below a `*.`: hosts of an Ingress.
+/// Validates `*.` followed by a subdomain, as used for Ingress hosts.
 #[must_use]
 pub fn wildcard(name: &str) -> Vec<String> {
     let mut problems = too_long(name, NAME_BYTES_MAX);
@@ -156,7 +156,7 @@ pub fn wildcard(name: &str) -> Vec<String> {
     problems
 }
 
-/// A name of an environment variable: whatever can be printed, but for `=`.
+/// Validates the name of an environment variable: printable ASCII except `=`.
 #[must_use]
 pub fn variable(name: &str) -> Vec<String> {
     if name.is_empty() {
@@ -168,7 +168,7 @@ pub fn variable(name: &str) -> Vec<String> {
     vec!["a valid environment variable name must consist only of printable ASCII characters other than '='".into()]
 }
 
-/// What is wrong with a port's name (RFC 6335).
+/// Validates a port name (RFC 6335).
 #[must_use]
 pub fn port(name: &str) -> Vec<String> {
     let mut whys: Vec<&str> = Vec::new();
@@ -190,7 +190,7 @@ pub fn port(name: &str) -> Vec<String> {
     whys.into_iter().map(str::to_owned).collect()
 }
 
-/// A key of a ConfigMap or Secret.
+/// Validates a key of a ConfigMap or Secret.
 #[must_use]
 pub fn config_key(key: &str) -> Vec<String> {
     let mut problems = too_long(key, NAME_BYTES_MAX);

@@ -1,8 +1,8 @@
-//! Where a member stands in a document, as complaints name it: `spec.ports[0].name`. Never longer than is worth reading, however long
-//! the names in the document are.
+//! Builds field paths for error messages, such as `spec.ports[0].name`. Paths are truncated, because clients can send
+//! very long keys.
 use crate::limits::PLACE_BYTES_MAX;
 
-/// `text`, or as much of its beginning as a place may have.
+/// Truncates `text` to the maximum length of a field path.
 pub(crate) fn clipped(mut text: String) -> String {
     if text.len() > PLACE_BYTES_MAX {
         let mut end = PLACE_BYTES_MAX;
@@ -15,7 +15,7 @@ pub(crate) fn clipped(mut text: String) -> String {
     text
 }
 
-/// The member `name` of what stands at `path`.
+/// Appends `.name` to `path`.
 pub(crate) fn member(path: &str, name: &str) -> String {
     match path {
         "" => clipped(name.to_owned()),
@@ -24,7 +24,7 @@ pub(crate) fn member(path: &str, name: &str) -> String {
     }
 }
 
-/// The item `at` of the list that stands at `path`.
+/// Appends the index `[at]` to `path`.
 pub(crate) fn item(path: &str, at: usize) -> String {
     clipped(format!("{path}[{at}]"))
 }

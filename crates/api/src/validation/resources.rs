@@ -5,7 +5,7 @@ use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 
-/// What is counted in whole ones.
+/// Resources whose quantities must be integers.
 const INTEGER_RESOURCES: [&str; 8] = [
     "pods",
     "services",
@@ -18,7 +18,7 @@ const INTEGER_RESOURCES: [&str; 8] = [
 ];
 const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
 
-/// A name of a resource that a container can ask for.
+/// Validates the name of a resource that a container requests.
 pub(crate) fn validate_container_resource_name(own: &str, path: &str, errors: &mut FieldErrors) {
     invalid_each(path, own, names::qualified(own), errors);
     if own.contains('/') {
@@ -36,7 +36,7 @@ pub(crate) fn validate_container_resource_name(own: &str, path: &str, errors: &m
     }
 }
 
-/// An amount: none that is owed, and whole where halves mean nothing.
+/// Checks that a quantity is not negative, and is an integer if the resource requires that.
 pub(crate) fn validate_quantity(resource: &str, amount: &Value, path: &str, errors: &mut FieldErrors) {
     let amount = amount.as_str().unwrap_or_default();
     if Quantity::parse(amount).is_ok_and(|amount| amount.is_negative()) {

@@ -1,4 +1,4 @@
-//! Objects that are kept and objects that are refused, many as a real API server answered.
+//! Tests of valid and invalid objects. Many expected errors were recorded from kube-apiserver.
 use crate::kind::Kind;
 use crate::status::Status;
 use crate::validation::{create, update};
@@ -13,7 +13,7 @@ fn kind(name: &str) -> &'static Kind {
     crate::kinds::builtin().iter().find(|kind| &*kind.kind == name).expect("built in")
 }
 
-/// As it comes: without what means nothing, with defaults.
+/// Normalizes and defaults an object, as the API server does before validation.
 fn read(of: &str, mut value: Value) -> Value {
     crate::schema::check_fields(kind(of), &mut value).expect("decodes");
     crate::kinds::default(kind(of), &mut value);
@@ -110,7 +110,7 @@ fn what_may_change_of_a_pod() {
     if let Some(spec) = new["spec"].as_object_mut() {
         spec.remove("schedulingGates");
     }
-    // The pull policy is of the creation.
+    // The pull policy was defaulted at creation.
     new["spec"]["containers"][0]["imagePullPolicy"] = "Always".into();
     assert_eq!(message(changed("Pod", &old, &new)), "");
     assert_eq!(fields(changed("Pod", &new, &old)).first().map(String::as_str), Some("spec.activeDeadlineSeconds"));

@@ -1,7 +1,7 @@
 //! Kubernetes' Node authorizer with `AuthorizeNodeWithSelectors` (KEP-4601). A node may access its own objects, the
 //! objects that its pods refer to, and the resources that every node needs. The NodeRestriction admission plug-in
 //! limits its writes further.
-pub mod references;
+mod references;
 
 use crate::authorization::rbac::authorizer::any_allows;
 use api::authorization::AuthorizationAttributes;

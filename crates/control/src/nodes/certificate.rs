@@ -5,7 +5,7 @@ use api::revision::Millis;
 use consensus::Member;
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
-use link::message::{AskCertificate, CertificateAnswer};
+use link::message::{RenewalRequest, RenewalResponse};
 use link::session::{Receiver, Sender, Session};
 use std::sync::Arc;
 
@@ -29,17 +29,17 @@ async fn answer(
     member: &Member,
     authority: &Authority,
 ) -> Result<(), LinkError> {
-    let Some(asked) = receiver.json::<AskCertificate>().await? else { return Ok(()) };
+    let Some(asked) = receiver.json::<RenewalRequest>().await? else { return Ok(()) };
     let known = member.view().get("nodes", "", node).is_some();
     let answer = match asked.public_key {
-        _ if !known && session.may_register() => CertificateAnswer::NotRegistered,
-        _ if !known => CertificateAnswer::Deleted,
-        None => CertificateAnswer::Current,
+        _ if !known && session.may_register() => RenewalResponse::NotRegistered,
+        _ if !known => RenewalResponse::Deleted,
+        None => RenewalResponse::Current,
         Some(key) => {
             let certificate =
                 authority.sign(&CertificateSubject::Node { name: node.into() }, &key, Millis(rt::wall()))?;
             tracing::info!(node, "the node's certificate is renewed");
-            CertificateAnswer::Renewed { certificate }
+            RenewalResponse::Renewed { certificate }
         }
     };
     sender.json(&answer).await?;

@@ -176,6 +176,8 @@ fn status(old: &Value, mut new: Value) -> Value {
     for member in OTHERS {
         if let Some(theirs) = old.get(member) {
             new[member] = theirs.clone();
+        } else if let Some(reported) = new.as_object_mut() {
+            reported.remove(member);
         }
     }
     let types = |status: &Value| -> Vec<Value> {
@@ -464,5 +466,16 @@ mod tests {
         ] {
             assert!(event(&view, "n1", &bad).is_err(), "{bad}");
         }
+    }
+
+    /// The node authorizer lets a node read the ResourceClaims in the status of its pods.
+    #[test]
+    fn a_node_cannot_add_resource_claims_to_a_pod_status() {
+        let claim = json!({"name": "c", "resourceClaimName": "other"});
+        let reported =
+            json!({"phase": "Running", "resourceClaimStatuses": [claim], "extendedResourceClaimStatus": claim});
+        let merged = status(&json!({"phase": "Pending"}), reported);
+        assert_eq!(merged["phase"], "Running");
+        assert!(merged["resourceClaimStatuses"].is_null() && merged["extendedResourceClaimStatus"].is_null());
     }
 }

@@ -1,7 +1,8 @@
 //! What of a view concerns one node, and what of that has changed. Pure: views and keys in, what to say out.
 //! It speaks of keys, not of steps: whatever happened in between, the node is told how its objects are now.
-use crate::nodes::named::by_pod;
 use crate::nodes::routes::{ROUTES, Routes};
+use api::kinds::core::persistent_volume::bound_claim;
+use api::kinds::core::pod::references::needed_by_node;
 use api::object::Object;
 use api::object::key::Key;
 use api::revision::Revision;
@@ -163,6 +164,10 @@ impl Feed {
     fn concerns(&self, object: &Object) -> bool {
         match &*object.key.resource {
             PODS => object.facet.field("spec.nodeName") == Some(&*self.node),
+            // Any claim can name any volume. As in the node authorizer, the volume must also name the claim.
+            VOLUMES if self.counts.contains_key(&object.key) => bound_claim(&object.value())
+                .and_then(|claim| self.named.get(&claim))
+                .is_some_and(|volumes| volumes.contains(&object.key)),
             NODES => *object.key.name == *self.node,
             resource if SHARED.contains(&resource) => !is_slice_of_other_node(object, &self.node),
             _ => self.counts.contains_key(&object.key) || object.key == dns_settings(),
@@ -200,7 +205,7 @@ fn names_others(key: &Key) -> bool {
 fn named_by(object: &Object) -> BTreeSet<Key> {
     let value = object.value();
     if &*object.key.resource == PODS {
-        return by_pod(&value);
+        return needed_by_node(&value);
     }
     let volume = value.pointer("/spec/volumeName").and_then(serde_json::Value::as_str).filter(|name| !name.is_empty());
     volume.map(|name| Key::new(VOLUMES, "", name)).into_iter().collect()
@@ -381,7 +386,11 @@ mod tests {
     fn a_claim_leads_to_its_volume() {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
-        world.write(VOLUMES, "", "pv", Some(json!({"apiVersion": "v1", "kind": "PersistentVolume"})));
+        let bound_to = |claim: &str| {
+            let spec = json!({"claimRef": {"namespace": "ns", "name": claim}});
+            Some(json!({"apiVersion": "v1", "kind": "PersistentVolume", "spec": spec}))
+        };
+        world.write(VOLUMES, "", "pv", bound_to("c"));
         let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]);
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"nodeName": "n1", "volumes": volumes}});
         let pod = world.write("pods", "ns", "p", Some(pod));
@@ -390,6 +399,9 @@ mod tests {
         let claim = world.write("persistentvolumeclaims", "ns", "c", Some(claim));
         let said = feed.changed(&world.state.view(), one(&claim));
         assert_eq!(told(&said), ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv"]);
+        // The node must not see a volume that is bound to another claim.
+        let volume = world.write(VOLUMES, "", "pv", bound_to("other"));
+        assert_eq!(told(&feed.changed(&world.state.view(), one(&volume))), ["gone persistentvolumes/pv"]);
     }
 
     #[test]

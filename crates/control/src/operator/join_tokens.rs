@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
 use link::authority::Authority;
 use link::error::LinkError;
-use link::token::{Kept, Role, Token};
+use link::token::{Role, StoredToken, Token};
 use serde_json::{Value, json};
 use store::view::View;
 
@@ -41,8 +41,8 @@ pub(crate) async fn create(
     let expires = Millis(rt::wall().saturating_add(valid_ms));
     // A secret: every bit unpredictable.
     let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
-    let token = Token::make(role, secret, rt::random(), expires, pin);
-    let object = object(&token, &token.kept(&authority.token_key(), replaces));
+    let token = Token::new(role, secret, rt::random(), expires, pin);
+    let object = object(&token, &token.to_stored(&authority.token_key(), replaces));
     let body = api::kinds::body("secrets", &object).map_err(|why| Status::internal(why.to_string()))?;
     let writes = vec![Write { key: key(&token.id), condition: Condition::Absent, change: Change::Put(body) }];
     let read = member.view().revision();
@@ -53,7 +53,7 @@ pub(crate) async fn create(
     }
 }
 
-fn object(token: &Token, kept: &Kept) -> Value {
+fn object(token: &Token, kept: &StoredToken) -> Value {
     let data = |text: &str| STANDARD.encode(text);
     let mut object = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
@@ -74,9 +74,9 @@ fn text(secret: &Value, member: &str) -> Option<String> {
 }
 
 /// What is kept of the token with this id.
-pub(crate) fn kept(view: &View, id: &str) -> Option<Kept> {
+pub(crate) fn kept(view: &View, id: &str) -> Option<StoredToken> {
     let secret = view.get_key(&key(id))?.value();
-    Some(Kept {
+    Some(StoredToken {
         role: Role::parse(&text(&secret, "role")?)?,
         expires: Millis::parse(&text(&secret, "expiration")?)?,
         replaces: text(&secret, "replaces").and_then(|id| id.parse().ok()),
@@ -137,7 +137,7 @@ mod tests {
     #[tokio::test]
     async fn a_token_is_kept_without_its_secret_and_known_again() {
         let (member, now) = (Member::standalone(), Millis(rt::wall()));
-        let authority = Authority::found("c", now).expect("founds");
+        let authority = Authority::generate("c", now).expect("founds");
         let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
         let of_place = create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
         let (view, secret) = (member.view(), authority.token_key());
@@ -157,7 +157,7 @@ mod tests {
     #[tokio::test]
     async fn a_token_lets_in_one_machine() {
         let member = Member::standalone();
-        let authority = Authority::found("c", Millis(rt::wall())).expect("founds");
+        let authority = Authority::generate("c", Millis(rt::wall())).expect("founds");
         let token = create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
         let before = member.view();
         let spend = async |view: &View, name: &str, key: &str| spend(&member, view, &token, name, key).await;

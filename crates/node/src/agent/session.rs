@@ -57,7 +57,7 @@ async fn exchange_messages(
             on_welcome();
             inbox.send(message).await.map_err(|_| closed("the agent is stopping"))?;
         }
-        Some(_) => return Err(FrameError::Garbage("the first message of a member must be Welcome".into()).into()),
+        Some(_) => return Err(FrameError::Malformed("the first message of a member must be Welcome".into()).into()),
         None => return Err(closed("the member gave no answer")),
     }
     let receiving = std::pin::pin!(receive(receiver, inbox));

@@ -150,7 +150,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_company_registry_is_reached_through_its_proxy_and_trusted_by_its_authority() {
-        let authority = Authority::found("company", Millis(rt::wall())).expect("founds");
+        let authority = Authority::generate("company", Millis(rt::wall())).expect("founds");
         let proxy = proxy(registry(&authority).await).await;
         let own = authority
             .issue(&CertificateSubject::ApiServer { names: vec![] }, Millis(rt::wall()))

@@ -2,7 +2,8 @@
 //! (upstream: `NodeResourcesFit`, `NodeResourcesBalancedAllocation`, `NodePorts`, `VolumeBinding`).
 use crate::cluster::{Candidate, Node, requests};
 use crate::limits::{SCORE_MAX, SCORED_CPU, SCORED_MEMORY};
-use crate::pod::{PodInfo, list, text};
+use crate::pod::{PodInfo, text};
+use api::kinds::core::pod::references::{VolumeClaim, volume_claims};
 use api::object::Object;
 use store::view::View;
 
@@ -54,19 +55,13 @@ fn free_percent(pod: &PodInfo, candidate: Candidate<'_>) -> [i64; 2] {
 
 /// Returns why the pod's claims prevent scheduling on any node. All claims must be bound (upstream: `VolumeBinding`).
 pub(crate) fn check_claims(view: &View, pod: &PodInfo) -> Option<String> {
-    list(pod.spec(), "volumes").iter().find_map(|volume| {
-        let own = volume.get("ephemeral").is_some_and(|source| !source.is_null());
-        let name = match volume.get("persistentVolumeClaim") {
-            Some(source) if !source.is_null() => text(source, "claimName").to_owned(),
-            _ if own => format!("{}-{}", pod.object.key.name, text(volume, "name")),
-            _ => return None,
-        };
+    volume_claims(&pod.value).find_map(|VolumeClaim { name, ephemeral }| {
         match view.get("persistentvolumeclaims", &pod.object.key.namespace, &name) {
             Some(claim) if claim.facet.deleting.is_some() => {
                 Some(format!("persistentvolumeclaim \"{name}\" is being deleted"))
             }
             Some(claim) => unbound(view, claim),
-            None if own => {
+            None if ephemeral => {
                 Some(format!("waiting for ephemeral volume controller to create the persistentvolumeclaim \"{name}\""))
             }
             None => Some(format!("persistentvolumeclaim \"{name}\" not found")),

@@ -13,7 +13,7 @@ use endpoint_state::End;
 use link::error::LinkError;
 use link::limits::CONNECT_MAX;
 use link::peer::Peer;
-use link::session::{Doing, Session};
+use link::session::{BoxFuture, Session};
 use link::sessions::{IncomingSession, Sessions};
 pub use routing::Addresses;
 use routing::{AGAIN_MAX, Listener, Process};
@@ -113,11 +113,11 @@ fn meet(
 }
 
 impl Sessions for Endpoint {
-    fn connect<'a>(&'a self, address: &'a str) -> Doing<'a, Result<Session, LinkError>> {
+    fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Session, LinkError>> {
         Box::pin(self.dial(address))
     }
 
-    fn accept(&self) -> Doing<'_, Option<IncomingSession>> {
+    fn accept(&self) -> BoxFuture<'_, Option<IncomingSession>> {
         Box::pin(async move { self.knocks.lock().await.recv().await })
     }
 }

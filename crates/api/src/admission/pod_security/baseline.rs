@@ -1,5 +1,8 @@
-//! What the baseline policy forbids: known ways out of a container (Kubernetes, Pod Security Standards). One function a check.
-use super::violation::{Pod, Violation, context, name, named, plural, quoted, setters, strange, violation};
+//! The checks of the baseline Pod Security Standard, which forbids known privilege escalations. Each check is one
+//! function.
+use super::violation::{
+    PodParts, Violation, context, describe_containers, describe_setters, disallowed, name, plural, quoted, violation,
+};
 use crate::admission::request::items;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -7,7 +10,7 @@ use std::collections::BTreeSet;
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
-/// Profiles of AppArmor and seccomp that are allowed.
+/// The allowed AppArmor and seccomp profile types.
 pub(super) const PROFILES: [&str; 2] = ["Localhost", "RuntimeDefault"];
 const CAPABILITIES: [&str; 13] = [
     "AUDIT_WRITE",
@@ -25,62 +28,63 @@ const CAPABILITIES: [&str; 13] = [
     "SYS_CHROOT",
 ];
 
-/// The annotations of these keys with a value that is not allowed: `key="value"`.
-fn annotations<'a>(pod: Pod<'a>, key: impl Fn(&str) -> bool + 'a, allowed: fn(&str) -> bool) -> Vec<String> {
+/// Returns the matching annotations that have a forbidden value, as `key="value"`.
+fn annotations<'a>(pod: PodParts<'a>, key: impl Fn(&str) -> bool + 'a, allowed: fn(&str) -> bool) -> Vec<String> {
     let all = pod.annotations.as_object().into_iter().flatten();
     let all = all.filter_map(|(name, value)| Some((name, value.as_str()?)));
     let bad = all.filter(|(name, value)| key(name) && !allowed(value));
     bad.map(|(name, value)| format!("{name}={value:?}")).collect()
 }
 
-/// Who sets this profile's type to a value that is not allowed, and the values.
-pub(super) fn profiles<'a>(pod: Pod<'a>, profile: &str) -> (Option<String>, BTreeSet<&'a str>) {
-    let of = |context: &'a Value| strange([&context[profile]["type"]].into_iter(), &PROFILES);
+/// Returns the pod and containers that set a forbidden type for `profile`, and those types.
+pub(super) fn profiles<'a>(pod: PodParts<'a>, profile: &str) -> (Option<String>, BTreeSet<&'a str>) {
+    let of = |context: &'a Value| disallowed([&context[profile]["type"]].into_iter(), &PROFILES);
     let whole = of(pod.context());
     let containers: Vec<&Value> = pod.containers().filter(|one| !of_container(one, profile).is_empty()).collect();
     let names: Vec<&str> = containers.iter().map(|one| name(one)).collect();
-    let who = setters(!whole.is_empty(), &names);
+    let setters = describe_setters(!whole.is_empty(), &names);
     let values = containers.iter().flat_map(|one| of_container(one, profile));
-    (who, whole.iter().copied().chain(values).collect())
+    (setters, whole.iter().copied().chain(values).collect())
 }
 
 fn of_container<'a>(container: &'a Value, profile: &str) -> BTreeSet<&'a str> {
-    strange([&context(container)[profile]["type"]].into_iter(), &PROFILES)
+    disallowed([&context(container)[profile]["type"]].into_iter(), &PROFILES)
 }
 
-pub(super) fn app_armor(pod: Pod<'_>) -> Option<Violation> {
-    let (who, values) = profiles(pod, "appArmorProfile");
+pub(super) fn app_armor(pod: PodParts<'_>) -> Option<Violation> {
+    let (setters, values) = profiles(pod, "appArmorProfile");
     let allowed = |value: &str| value.is_empty() || value == "runtime/default" || value.starts_with("localhost/");
     let annotations = annotations(pod, |key| key.starts_with(APP_ARMOR), allowed);
-    let told = (!annotations.is_empty()).then(|| plural("annotation", "annotations", annotations.len()).to_owned());
-    let who: Vec<String> = who.into_iter().chain(told).collect();
-    if who.is_empty() {
+    let details = (!annotations.is_empty()).then(|| plural("annotation", "annotations", annotations.len()).to_owned());
+    let setters: Vec<String> = setters.into_iter().chain(details).collect();
+    if setters.is_empty() {
         return None;
     }
     let values: Vec<String> = values.into_iter().map(str::to_owned).chain(annotations).collect();
     let reason = plural("forbidden AppArmor profile", "forbidden AppArmor profiles", values.len());
-    let detail = format!("{} must not set AppArmor profile type to {}", who.join(" and "), quoted(values));
+    let detail = format!("{} must not set AppArmor profile type to {}", setters.join(" and "), quoted(values));
     violation(reason, detail)
 }
 
-pub(super) fn capabilities(pod: Pod<'_>) -> Option<Violation> {
-    let added = |container| strange(items(&context(container)["capabilities"], "add").iter(), &CAPABILITIES);
-    let bad = pod.bad(|container| !added(container).is_empty());
+pub(super) fn capabilities(pod: PodParts<'_>) -> Option<Violation> {
+    let added = |container| disallowed(items(&context(container)["capabilities"], "add").iter(), &CAPABILITIES);
+    let bad = pod.containers_where(|container| !added(container).is_empty());
     if bad.is_empty() {
         return None;
     }
     let all: BTreeSet<&str> = pod.containers().flat_map(added).collect();
-    let detail = format!("{} must not include {} in securityContext.capabilities.add", named(&bad), quoted(all));
+    let detail =
+        format!("{} must not include {} in securityContext.capabilities.add", describe_containers(&bad), quoted(all));
     violation("non-default capabilities", detail)
 }
 
-pub(super) fn host_namespaces(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn host_namespaces(pod: PodParts<'_>) -> Option<Violation> {
     let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|member| pod.spec[*member] == true);
     let shared: Vec<String> = shared.map(|member| format!("{member}=true")).collect();
     if shared.is_empty() { None } else { violation("host namespaces", shared.join(", ")) }
 }
 
-pub(super) fn host_path_volumes(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn host_path_volumes(pod: PodParts<'_>) -> Option<Violation> {
     let volumes = items(pod.spec, "volumes").iter().filter(|volume| !volume["hostPath"].is_null());
     let volumes: Vec<&str> = volumes.map(name).collect();
     if volumes.is_empty() {
@@ -90,18 +94,19 @@ pub(super) fn host_path_volumes(pod: Pod<'_>) -> Option<Violation> {
     violation("hostPath volumes", detail)
 }
 
-pub(super) fn host_ports(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn host_ports(pod: PodParts<'_>) -> Option<Violation> {
     let ports = |container| {
         let all = items(container, "ports").iter().filter_map(|port| port["hostPort"].as_i64());
         all.filter(|port| *port != 0).map(|port| port.to_string()).collect::<BTreeSet<String>>()
     };
-    let bad = pod.bad(|container| !ports(container).is_empty());
+    let bad = pod.containers_where(|container| !ports(container).is_empty());
     if bad.is_empty() {
         return None;
     }
     let all: BTreeSet<String> = pod.containers().flat_map(ports).collect();
     let (uses, what) = (plural("uses", "use", bad.len()), plural("hostPort", "hostPorts", all.len()));
-    let detail = format!("{} {uses} {what} {}", named(&bad), all.into_iter().collect::<Vec<_>>().join(", "));
+    let detail =
+        format!("{} {uses} {what} {}", describe_containers(&bad), all.into_iter().collect::<Vec<_>>().join(", "));
     violation("hostPort", detail)
 }
 
@@ -113,8 +118,8 @@ fn hosts(container: &Value) -> BTreeSet<&str> {
     handlers.filter_map(|way| way["host"].as_str()).filter(|host: &&str| !host.is_empty()).collect()
 }
 
-pub(super) fn host_probes(pod: Pod<'_>) -> Option<Violation> {
-    let bad: BTreeSet<&str> = pod.bad(|container| !hosts(container).is_empty()).into_iter().collect();
+pub(super) fn host_probes(pod: PodParts<'_>) -> Option<Violation> {
+    let bad: BTreeSet<&str> = pod.containers_where(|container| !hosts(container).is_empty()).into_iter().collect();
     if bad.is_empty() {
         return None;
     }
@@ -122,62 +127,68 @@ pub(super) fn host_probes(pod: Pod<'_>) -> Option<Violation> {
     let all: BTreeSet<&str> = pod.containers().flat_map(hosts).collect();
     let (uses, what) = (plural("uses", "use", bad.len()), "probe or lifecycle host");
     let what = if all.len() == 1 { what.to_owned() } else { format!("{what}s") };
-    violation("probe or lifecycle host", format!("{} {uses} {what} {}", named(&bad), quoted(all)))
+    violation("probe or lifecycle host", format!("{} {uses} {what} {}", describe_containers(&bad), quoted(all)))
 }
 
-pub(super) fn privileged(pod: Pod<'_>) -> Option<Violation> {
-    let bad = pod.bad(|container| context(container)["privileged"] == true);
+pub(super) fn privileged(pod: PodParts<'_>) -> Option<Violation> {
+    let bad = pod.containers_where(|container| context(container)["privileged"] == true);
     if bad.is_empty() {
         return None;
     }
-    violation("privileged", format!("{} must not set securityContext.privileged=true", named(&bad)))
+    violation("privileged", format!("{} must not set securityContext.privileged=true", describe_containers(&bad)))
 }
 
-pub(super) fn proc_mount(pod: Pod<'_>) -> Option<Violation> {
-    let asked = |container| strange([&context(container)["procMount"]].into_iter(), &["Default"]);
-    let bad = pod.bad(|container| !asked(container).is_empty());
+pub(super) fn proc_mount(pod: PodParts<'_>) -> Option<Violation> {
+    let asked = |container| disallowed([&context(container)["procMount"]].into_iter(), &["Default"]);
+    let bad = pod.containers_where(|container| !asked(container).is_empty());
     if bad.is_empty() {
         return None;
     }
     let all: BTreeSet<&str> = pod.containers().flat_map(asked).collect();
-    violation("procMount", format!("{} must not set securityContext.procMount to {}", named(&bad), quoted(all)))
+    violation(
+        "procMount",
+        format!("{} must not set securityContext.procMount to {}", describe_containers(&bad), quoted(all)),
+    )
 }
 
-pub(super) fn se_linux(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn se_linux(pod: PodParts<'_>) -> Option<Violation> {
     se_linux_of(pod, &["", "container_t", "container_init_t", "container_kvm_t"])
 }
 
-pub(super) fn se_linux_1_31(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn se_linux_1_31(pod: PodParts<'_>) -> Option<Violation> {
     se_linux_of(pod, &["", "container_t", "container_init_t", "container_kvm_t", "container_engine_t"])
 }
 
-fn se_linux_of(pod: Pod<'_>, allowed: &[&str]) -> Option<Violation> {
+fn se_linux_of(pod: PodParts<'_>, allowed: &[&str]) -> Option<Violation> {
     let options = |context: &Value| {
         let options = &context["seLinuxOptions"];
         let set = |member: &str| options[member].as_str().is_some_and(|text| !text.is_empty());
-        let types = strange([&options["type"]].into_iter(), allowed).into_iter().map(str::to_owned).collect();
+        let types = disallowed([&options["type"]].into_iter(), allowed).into_iter().map(str::to_owned).collect();
         (types, set("user"), set("role"))
     };
     let bad = |(types, user, role): &(BTreeSet<String>, bool, bool)| !types.is_empty() || *user || *role;
     let whole = options(pod.context());
-    let containers = pod.bad(|container| bad(&options(context(container))));
-    let who = setters(bad(&whole), &containers)?;
+    let containers = pod.containers_where(|container| bad(&options(context(container))));
+    let setters = describe_setters(bad(&whole), &containers)?;
     let (mut types, mut user, mut role) = whole;
     for own in pod.containers().map(|container| options(context(container))) {
         types.extend(own.0);
         user |= own.1;
         role |= own.2;
     }
-    let mut told = Vec::new();
+    let mut details = Vec::new();
     if !types.is_empty() {
-        told.push(format!("{} {}", plural("type", "types", types.len()), quoted(types)));
+        details.push(format!("{} {}", plural("type", "types", types.len()), quoted(types)));
     }
-    told.extend(user.then(|| "user may not be set".to_owned()));
-    told.extend(role.then(|| "role may not be set".to_owned()));
-    violation("seLinuxOptions", format!("{who} set forbidden securityContext.seLinuxOptions: {}", told.join("; ")))
+    details.extend(user.then(|| "user may not be set".to_owned()));
+    details.extend(role.then(|| "role may not be set".to_owned()));
+    violation(
+        "seLinuxOptions",
+        format!("{setters} set forbidden securityContext.seLinuxOptions: {}", details.join("; ")),
+    )
 }
 
-pub(super) fn seccomp_annotations(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn seccomp_annotations(pod: PodParts<'_>) -> Option<Violation> {
     let own: BTreeSet<String> =
         pod.containers().map(|container| format!("{SECCOMP_CONTAINER}{}", name(container))).collect();
     let allowed =
@@ -190,13 +201,13 @@ pub(super) fn seccomp_annotations(pod: Pod<'_>) -> Option<Violation> {
     violation("seccompProfile", detail)
 }
 
-pub(super) fn seccomp(pod: Pod<'_>) -> Option<Violation> {
-    let (who, values) = profiles(pod, "seccompProfile");
-    let detail = format!("{} must not set securityContext.seccompProfile.type to {}", who?, quoted(values));
+pub(super) fn seccomp(pod: PodParts<'_>) -> Option<Violation> {
+    let (setters, values) = profiles(pod, "seccompProfile");
+    let detail = format!("{} must not set securityContext.seccompProfile.type to {}", setters?, quoted(values));
     violation("seccompProfile", detail)
 }
 
-/// Sysctls that are safe, and the version of the policy that first says so.
+/// The safe sysctls, each with the first policy version that allows it.
 const SYSCTLS: [(u32, &str); 12] = [
     (0, "kernel.shm_rmid_forced"),
     (0, "net.ipv4.ip_local_port_range"),
@@ -212,31 +223,31 @@ const SYSCTLS: [(u32, &str); 12] = [
     (32, "net.ipv4.tcp_wmem"),
 ];
 
-pub(super) fn sysctls(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn sysctls(pod: PodParts<'_>) -> Option<Violation> {
     sysctls_of(pod, 0)
 }
 
-pub(super) fn sysctls_1_27(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn sysctls_1_27(pod: PodParts<'_>) -> Option<Violation> {
     sysctls_of(pod, 27)
 }
 
-pub(super) fn sysctls_1_29(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn sysctls_1_29(pod: PodParts<'_>) -> Option<Violation> {
     sysctls_of(pod, 29)
 }
 
-pub(super) fn sysctls_1_32(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn sysctls_1_32(pod: PodParts<'_>) -> Option<Violation> {
     sysctls_of(pod, 32)
 }
 
-fn sysctls_of(pod: Pod<'_>, version: u32) -> Option<Violation> {
+fn sysctls_of(pod: PodParts<'_>, version: u32) -> Option<Violation> {
     let safe = |known: &str| SYSCTLS.iter().any(|(since, name)| *since <= version && *name == known);
     let set = items(pod.context(), "sysctls").iter().map(name);
     let bad: Vec<&str> = set.filter(|name| !safe(name)).collect();
     if bad.is_empty() { None } else { violation("forbidden sysctls", bad.join(", ")) }
 }
 
-pub(super) fn windows_host_process(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn windows_host_process(pod: PodParts<'_>) -> Option<Violation> {
     let set = |context: &Value| context["windowsOptions"]["hostProcess"] == true;
-    let who = setters(set(pod.context()), &pod.bad(|container| set(context(container))))?;
-    violation("hostProcess", format!("{who} must not set securityContext.windowsOptions.hostProcess=true"))
+    let setters = describe_setters(set(pod.context()), &pod.containers_where(|container| set(context(container))))?;
+    violation("hostProcess", format!("{setters} must not set securityContext.windowsOptions.hostProcess=true"))
 }

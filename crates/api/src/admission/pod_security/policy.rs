@@ -1,31 +1,31 @@
-//! The policies as a namespace's labels name them, and which checks each is made of: a level, as it was in some version of Kubernetes.
+//! Parses the policies in a namespace's labels, and lists the checks of each level and version.
 use super::baseline;
 use super::restricted;
-use super::violation::{Pod, Violation};
+use super::violation::{PodParts, Violation};
 use crate::status::Cause;
 use serde_json::Value;
 
 /// How strict a policy is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
+pub enum SecurityLevel {
     Privileged,
     Baseline,
     Restricted,
 }
 
-/// A level in a version: of 1.x the x, or whatever is newest.
+/// A level and its version: the `x` of `v1.x`, or `None` for `latest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Policy {
-    pub level: Level,
+pub struct LevelVersion {
+    pub level: SecurityLevel,
     pub version: Option<u32>,
 }
 
-impl std::fmt::Display for Policy {
+impl std::fmt::Display for LevelVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self.level {
-            Level::Privileged => "privileged",
-            Level::Baseline => "baseline",
-            Level::Restricted => "restricted",
+            SecurityLevel::Privileged => "privileged",
+            SecurityLevel::Baseline => "baseline",
+            SecurityLevel::Restricted => "restricted",
         })?;
         match self.version {
             Some(version) => write!(f, ":v1.{version}"),
@@ -34,27 +34,27 @@ impl std::fmt::Display for Policy {
     }
 }
 
-/// What a namespace says of its pods.
+/// The policies of one namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Policies {
-    pub enforce: Policy,
-    pub audit: Policy,
-    pub warn: Policy,
+pub struct NamespacePolicies {
+    pub enforce: LevelVersion,
+    pub audit: LevelVersion,
+    pub warn: LevelVersion,
 }
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
 
-impl Policies {
-    /// The policies that labels name, and what is wrong with the labels. Where one cannot be read the strictest is enforced.
+impl NamespacePolicies {
+    /// Parses the labels and returns the policies with any errors. An invalid `enforce` level counts as `restricted`.
     #[must_use]
     pub fn of(labels: &Value) -> (Self, Vec<Cause>) {
         let mut causes = Vec::new();
-        let mut read = |mode: &str, otherwise: Level| {
+        let mut read = |mode: &str, otherwise: SecurityLevel| {
             let label = format!("{PREFIX}{mode}");
             let level = match labels[&label].as_str() {
-                None | Some("privileged") => Level::Privileged,
-                Some("baseline") => Level::Baseline,
-                Some("restricted") => Level::Restricted,
+                None | Some("privileged") => SecurityLevel::Privileged,
+                Some("baseline") => SecurityLevel::Baseline,
+                Some("restricted") => SecurityLevel::Restricted,
                 Some(other) => {
                     causes.push(invalid(&label, other, "must be one of privileged, baseline, restricted"));
                     otherwise
@@ -68,10 +68,10 @@ impl Policies {
                     None
                 }),
             };
-            Policy { level, version }
+            LevelVersion { level, version }
         };
-        let enforce = read("enforce", Level::Restricted);
-        let (audit, warn) = (read("audit", Level::Privileged), read("warn", Level::Privileged));
+        let enforce = read("enforce", SecurityLevel::Restricted);
+        let (audit, warn) = (read("audit", SecurityLevel::Privileged), read("warn", SecurityLevel::Privileged));
         (Self { enforce, audit, warn }, causes)
     }
 }
@@ -88,58 +88,61 @@ fn invalid(label: &str, value: &str, why: &str) -> Cause {
     Cause { reason: "FieldValueInvalid", message, field }
 }
 
-type Check = fn(Pod<'_>) -> Option<Violation>;
+type Check = fn(PodParts<'_>) -> Option<Violation>;
 
-/// The versions in which a check holds: from the first to before the second.
-struct Row(u32, u32, Check);
+/// A check with its first version (inclusive) and its last version (exclusive).
+struct VersionedCheck(u32, u32, Check);
 
-const EVER: u32 = u32::MAX;
+const UNBOUNDED: u32 = u32::MAX;
 
-// From 1.35 on Kubernetes lets pods with `hostUsers: false` run as root and see all of `/proc`. Here they may not: nodes have no
-// user namespaces for pods, so that root would be the machine's.
+// Since 1.35, Kubernetes lets pods with `hostUsers: false` run as root and see all of `/proc`. Rutter does not: its
+// nodes give pods no user namespace, so root in the pod would be root on the host.
 
-/// The checks of the baseline, ordered as they are told, and the version from which a stricter check of `restricted` takes their place.
-const BASELINE: [(u32, &[Row]); 12] = [
-    (EVER, &[Row(0, EVER, baseline::app_armor)]),
-    (22, &[Row(0, EVER, baseline::capabilities)]),
-    (EVER, &[Row(0, EVER, baseline::host_namespaces)]),
-    (0, &[Row(0, EVER, baseline::host_path_volumes)]),
-    (EVER, &[Row(0, EVER, baseline::host_ports)]),
-    (EVER, &[Row(34, EVER, baseline::host_probes)]),
-    (EVER, &[Row(0, EVER, baseline::privileged)]),
-    (EVER, &[Row(0, EVER, baseline::proc_mount)]),
-    (EVER, &[Row(0, 31, baseline::se_linux), Row(31, EVER, baseline::se_linux_1_31)]),
-    (19, &[Row(0, 19, baseline::seccomp_annotations), Row(19, EVER, baseline::seccomp)]),
+/// The baseline checks in reporting order, each with the version from which a `restricted` check replaces it.
+const BASELINE: [(u32, &[VersionedCheck]); 12] = [
+    (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::app_armor)]),
+    (22, &[VersionedCheck(0, UNBOUNDED, baseline::capabilities)]),
+    (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::host_namespaces)]),
+    (0, &[VersionedCheck(0, UNBOUNDED, baseline::host_path_volumes)]),
+    (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::host_ports)]),
+    (UNBOUNDED, &[VersionedCheck(34, UNBOUNDED, baseline::host_probes)]),
+    (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::privileged)]),
+    (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::proc_mount)]),
+    (UNBOUNDED, &[VersionedCheck(0, 31, baseline::se_linux), VersionedCheck(31, UNBOUNDED, baseline::se_linux_1_31)]),
+    (19, &[VersionedCheck(0, 19, baseline::seccomp_annotations), VersionedCheck(19, UNBOUNDED, baseline::seccomp)]),
     (
-        EVER,
+        UNBOUNDED,
         &[
-            Row(0, 27, baseline::sysctls),
-            Row(27, 29, baseline::sysctls_1_27),
-            Row(29, 32, baseline::sysctls_1_29),
-            Row(32, EVER, baseline::sysctls_1_32),
+            VersionedCheck(0, 27, baseline::sysctls),
+            VersionedCheck(27, 29, baseline::sysctls_1_27),
+            VersionedCheck(29, 32, baseline::sysctls_1_29),
+            VersionedCheck(32, UNBOUNDED, baseline::sysctls_1_32),
         ],
     ),
-    (EVER, &[Row(0, EVER, baseline::windows_host_process)]),
+    (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::windows_host_process)]),
 ];
 
-/// What the restricted policy checks beside, in order.
-const RESTRICTED: [&[Row]; 6] = [
-    &[Row(8, 25, restricted::privilege_escalation), Row(25, EVER, restricted::privilege_escalation_1_25)],
-    &[Row(22, 25, restricted::capabilities), Row(25, EVER, restricted::capabilities_1_25)],
-    &[Row(0, EVER, restricted::volumes)],
-    &[Row(0, EVER, restricted::non_root)],
-    &[Row(23, EVER, restricted::root_user)],
-    &[Row(19, 25, restricted::seccomp), Row(25, EVER, restricted::seccomp_1_25)],
+/// The additional checks of `restricted`, in reporting order.
+const RESTRICTED: [&[VersionedCheck]; 6] = [
+    &[
+        VersionedCheck(8, 25, restricted::privilege_escalation),
+        VersionedCheck(25, UNBOUNDED, restricted::privilege_escalation_1_25),
+    ],
+    &[VersionedCheck(22, 25, restricted::capabilities), VersionedCheck(25, UNBOUNDED, restricted::capabilities_1_25)],
+    &[VersionedCheck(0, UNBOUNDED, restricted::volumes)],
+    &[VersionedCheck(0, UNBOUNDED, restricted::non_root)],
+    &[VersionedCheck(23, UNBOUNDED, restricted::root_user)],
+    &[VersionedCheck(19, 25, restricted::seccomp), VersionedCheck(25, UNBOUNDED, restricted::seccomp_1_25)],
 ];
 
-/// Everything that a pod does against a policy.
+/// Returns all violations of `policy` by a pod.
 #[must_use]
-pub fn violations(policy: Policy, pod: Pod<'_>) -> Vec<Violation> {
-    let version = policy.version.unwrap_or(EVER - 1);
-    let restricted = policy.level == Level::Restricted;
+pub fn violations(policy: LevelVersion, pod: PodParts<'_>) -> Vec<Violation> {
+    let version = policy.version.unwrap_or(UNBOUNDED - 1);
+    let restricted = policy.level == SecurityLevel::Restricted;
     let base = BASELINE.iter().filter(|(replaced, _)| !(restricted && version >= *replaced)).map(|(_, rows)| *rows);
-    let base = base.filter(|_| policy.level >= Level::Baseline);
+    let base = base.filter(|_| policy.level >= SecurityLevel::Baseline);
     let more = RESTRICTED.iter().copied().filter(|_| restricted);
-    let rows = base.chain(more).flatten().filter(|Row(from, before, _)| (*from..*before).contains(&version));
-    rows.filter_map(|Row(_, _, check)| check(pod)).collect()
+    let rows = base.chain(more).flatten().filter(|VersionedCheck(from, before, _)| (*from..*before).contains(&version));
+    rows.filter_map(|VersionedCheck(_, _, check)| check(pod)).collect()
 }

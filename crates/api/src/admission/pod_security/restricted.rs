@@ -1,50 +1,55 @@
-//! What the restricted policy demands beyond the baseline: what hardens a container (Kubernetes, Pod Security Standards). One function a check.
+//! The checks that the restricted Pod Security Standard adds to the baseline. Each check is one function.
 use super::baseline::{PROFILES, profiles};
-use super::violation::{Pod, Violation, context, name, named, plural, quoted, setters, strange, violation};
+use super::violation::{
+    PodParts, Violation, context, describe_containers, describe_setters, disallowed, name, plural, quoted, violation,
+};
 use crate::admission::request::items;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// From 1.25 on windows pods need not say what only Linux knows.
-pub(super) fn privilege_escalation_1_25(pod: Pod<'_>) -> Option<Violation> {
+/// Since 1.25, Windows pods need not set Linux-only fields.
+pub(super) fn privilege_escalation_1_25(pod: PodParts<'_>) -> Option<Violation> {
     if pod.windows() { None } else { privilege_escalation(pod) }
 }
 
-pub(super) fn privilege_escalation(pod: Pod<'_>) -> Option<Violation> {
-    let bad = pod.bad(|container| context(container)["allowPrivilegeEscalation"] != false);
+pub(super) fn privilege_escalation(pod: PodParts<'_>) -> Option<Violation> {
+    let bad = pod.containers_where(|container| context(container)["allowPrivilegeEscalation"] != false);
     if bad.is_empty() {
         return None;
     }
-    let detail = format!("{} must set securityContext.allowPrivilegeEscalation=false", named(&bad));
+    let detail = format!("{} must set securityContext.allowPrivilegeEscalation=false", describe_containers(&bad));
     violation("allowPrivilegeEscalation != false", detail)
 }
 
-pub(super) fn capabilities_1_25(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn capabilities_1_25(pod: PodParts<'_>) -> Option<Violation> {
     if pod.windows() { None } else { capabilities(pod) }
 }
 
-pub(super) fn capabilities(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn capabilities(pod: PodParts<'_>) -> Option<Violation> {
     let list = |container, side| items(&context(container)["capabilities"], side);
-    let added = |container| strange(list(container, "add").iter(), &["NET_BIND_SERVICE"]);
-    let missing = pod.bad(|container| !list(container, "drop").iter().any(|dropped| dropped == "ALL"));
-    let adding = pod.bad(|container| !added(container).is_empty());
-    let mut told = Vec::new();
+    let added = |container| disallowed(list(container, "add").iter(), &["NET_BIND_SERVICE"]);
+    let missing = pod.containers_where(|container| !list(container, "drop").iter().any(|dropped| dropped == "ALL"));
+    let adding = pod.containers_where(|container| !added(container).is_empty());
+    let mut details = Vec::new();
     if !missing.is_empty() {
-        told.push(format!("{} must set securityContext.capabilities.drop=[\"ALL\"]", named(&missing)));
+        details.push(format!("{} must set securityContext.capabilities.drop=[\"ALL\"]", describe_containers(&missing)));
     }
     if !adding.is_empty() {
         let all: BTreeSet<&str> = pod.containers().flat_map(added).collect();
         let all = quoted(all);
-        told.push(format!("{} must not include {all} in securityContext.capabilities.add", named(&adding)));
+        details.push(format!(
+            "{} must not include {all} in securityContext.capabilities.add",
+            describe_containers(&adding)
+        ));
     }
-    if told.is_empty() { None } else { violation("unrestricted capabilities", told.join("; ")) }
+    if details.is_empty() { None } else { violation("unrestricted capabilities", details.join("; ")) }
 }
 
-/// Kinds of volumes that a pod may bring itself.
+/// The allowed volume types.
 const VOLUMES: [&str; 8] =
     ["configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "persistentVolumeClaim", "projected", "secret"];
 
-pub(super) fn volumes(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn volumes(pod: PodParts<'_>) -> Option<Violation> {
     let kind = |volume: &Value| {
         let members = volume.as_object().into_iter().flatten();
         let mut kinds = members.filter(|(member, value)| *member != "name" && !value.is_null());
@@ -67,47 +72,47 @@ pub(super) fn volumes(pod: Pod<'_>) -> Option<Violation> {
     violation("restricted volume types", detail)
 }
 
-pub(super) fn non_root(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn non_root(pod: PodParts<'_>) -> Option<Violation> {
     const REASON: &str = "runAsNonRoot != true";
     let asked = |context: &Value| context["runAsNonRoot"].as_bool();
     let whole = asked(pod.context());
-    let explicit = pod.bad(|container| asked(context(container)) == Some(false));
-    if let Some(who) = setters(whole == Some(false), &explicit) {
-        return violation(REASON, format!("{who} must not set securityContext.runAsNonRoot=false"));
+    let explicit = pod.containers_where(|container| asked(context(container)) == Some(false));
+    if let Some(setters) = describe_setters(whole == Some(false), &explicit) {
+        return violation(REASON, format!("{setters} must not set securityContext.runAsNonRoot=false"));
     }
-    let implicit = pod.bad(|container| whole != Some(true) && asked(context(container)).is_none());
+    let implicit = pod.containers_where(|container| whole != Some(true) && asked(context(container)).is_none());
     if implicit.is_empty() {
         return None;
     }
-    violation(REASON, format!("pod or {} must set securityContext.runAsNonRoot=true", named(&implicit)))
+    violation(REASON, format!("pod or {} must set securityContext.runAsNonRoot=true", describe_containers(&implicit)))
 }
 
-pub(super) fn root_user(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn root_user(pod: PodParts<'_>) -> Option<Violation> {
     let root = |context: &Value| context["runAsUser"] == 0;
-    let who = setters(root(pod.context()), &pod.bad(|container| root(context(container))))?;
-    violation("runAsUser=0", format!("{who} must not set runAsUser=0"))
+    let setters = describe_setters(root(pod.context()), &pod.containers_where(|container| root(context(container))))?;
+    violation("runAsUser=0", format!("{setters} must not set runAsUser=0"))
 }
 
-pub(super) fn seccomp_1_25(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn seccomp_1_25(pod: PodParts<'_>) -> Option<Violation> {
     if pod.windows() { None } else { seccomp(pod) }
 }
 
-pub(super) fn seccomp(pod: Pod<'_>) -> Option<Violation> {
+pub(super) fn seccomp(pod: PodParts<'_>) -> Option<Violation> {
     const REASON: &str = "seccompProfile";
-    let (who, values) = profiles(pod, REASON);
-    if let Some(who) = who {
-        let detail = format!("{who} must not set securityContext.seccompProfile.type to {}", quoted(values));
+    let (setters, values) = profiles(pod, REASON);
+    if let Some(setters) = setters {
+        let detail = format!("{setters} must not set securityContext.seccompProfile.type to {}", quoted(values));
         return violation(REASON, detail);
     }
     let set = |context: &Value| context[REASON]["type"].as_str().is_some_and(|profile| PROFILES.contains(&profile));
     let whole = set(pod.context());
-    let missing = pod.bad(|container| !whole && context(container)[REASON].is_null());
+    let missing = pod.containers_where(|container| !whole && context(container)[REASON].is_null());
     if missing.is_empty() {
         return None;
     }
     let detail = format!(
         "pod or {} must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\"",
-        named(&missing)
+        describe_containers(&missing)
     );
     violation(REASON, detail)
 }

@@ -1,12 +1,12 @@
-//! Each check with what it refuses and how that is told, and how versions and levels choose among them.
+//! Tests of each pod security check and its message, and of policy levels and versions.
 use super::PLUGIN;
-use super::policy::{Level, Policy, violations};
-use super::violation::Pod;
+use super::policy::{LevelVersion, SecurityLevel, violations};
+use super::violation::PodParts;
 use crate::admission::fake_cluster::FakeCluster;
 use serde_json::{Value, json};
 
-fn told(level: Level, version: Option<u32>, annotations: &Value, spec: &Value) -> Vec<String> {
-    let found = violations(Policy { level, version }, Pod { annotations, spec });
+fn messages(level: SecurityLevel, version: Option<u32>, annotations: &Value, spec: &Value) -> Vec<String> {
+    let found = violations(LevelVersion { level, version }, PodParts { annotations, spec });
     found.into_iter().map(|one| format!("{} ({})", one.reason, one.detail)).collect()
 }
 
@@ -68,11 +68,11 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
         ),
     ];
     for (spec, want) in table {
-        assert_eq!(told(Level::Baseline, None, &Value::Null, &spec), [want], "{spec}");
-        assert!(told(Level::Privileged, None, &Value::Null, &spec).is_empty());
+        assert_eq!(messages(SecurityLevel::Baseline, None, &Value::Null, &spec), [want], "{spec}");
+        assert!(messages(SecurityLevel::Privileged, None, &Value::Null, &spec).is_empty());
     }
     let annotations = json!({"container.apparmor.security.beta.kubernetes.io/a": "unconfined"});
-    let found = told(Level::Baseline, None, &annotations, &one(&Value::Null));
+    let found = messages(SecurityLevel::Baseline, None, &annotations, &one(&Value::Null));
     assert!(
         found[0].starts_with("forbidden AppArmor profile (annotation must not set AppArmor profile type to"),
         "{found:?}"
@@ -88,10 +88,10 @@ fn restricted_demands_what_hardens() {
         r#"runAsNonRoot != true (pod or container "a" must set securityContext.runAsNonRoot=true)"#,
         r#"seccompProfile (pod or container "a" must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost")"#,
     ];
-    assert_eq!(told(Level::Restricted, None, &Value::Null, &bare), want);
+    assert_eq!(messages(SecurityLevel::Restricted, None, &Value::Null, &bare), want);
     let good = json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]},
         "runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}});
-    assert!(told(Level::Restricted, None, &Value::Null, &one(&good)).is_empty());
+    assert!(messages(SecurityLevel::Restricted, None, &Value::Null, &one(&good)).is_empty());
     let mut spec = one(&good);
     spec["volumes"] = json!([{"name": "h", "hostPath": {}}, {"name": "n", "nfs": {}}, {"name": "c", "configMap": {}}]);
     spec["securityContext"] = json!({"runAsUser": 0, "runAsNonRoot": false});
@@ -100,9 +100,13 @@ fn restricted_demands_what_hardens() {
         "runAsNonRoot != true (pod must not set securityContext.runAsNonRoot=false)",
         "runAsUser=0 (pod must not set runAsUser=0)",
     ];
-    assert_eq!(told(Level::Restricted, None, &Value::Null, &spec), want);
+    assert_eq!(messages(SecurityLevel::Restricted, None, &Value::Null, &spec), want);
     spec["hostUsers"] = false.into();
-    assert_eq!(told(Level::Restricted, None, &Value::Null, &spec), want, "no node gives it users of its own");
+    assert_eq!(
+        messages(SecurityLevel::Restricted, None, &Value::Null, &spec),
+        want,
+        "no node gives it users of its own"
+    );
 }
 
 #[test]
@@ -114,38 +118,38 @@ fn a_policy_is_that_of_its_version() {
     let windows =
         json!({"os": {"name": "windows"}, "containers": [{"name": "a", "securityContext": {"runAsNonRoot": true}}]});
     let table = [
-        (Level::Baseline, 31, &sysctl, 1),
-        (Level::Baseline, 32, &sysctl, 0),
-        (Level::Baseline, 30, &engine, 1),
-        (Level::Baseline, 31, &engine, 0),
-        (Level::Baseline, 34, &unmasked, 1),
-        (Level::Baseline, 35, &unmasked, 1),
-        (Level::Restricted, 24, &windows, 3),
-        (Level::Restricted, 25, &windows, 0),
-        (Level::Restricted, 999, &windows, 0),
+        (SecurityLevel::Baseline, 31, &sysctl, 1),
+        (SecurityLevel::Baseline, 32, &sysctl, 0),
+        (SecurityLevel::Baseline, 30, &engine, 1),
+        (SecurityLevel::Baseline, 31, &engine, 0),
+        (SecurityLevel::Baseline, 34, &unmasked, 1),
+        (SecurityLevel::Baseline, 35, &unmasked, 1),
+        (SecurityLevel::Restricted, 24, &windows, 3),
+        (SecurityLevel::Restricted, 25, &windows, 0),
+        (SecurityLevel::Restricted, 999, &windows, 0),
     ];
     for (level, version, spec, count) in table {
-        let found = told(level, Some(version), &Value::Null, spec);
+        let found = messages(level, Some(version), &Value::Null, spec);
         assert_eq!(found.len(), count, "{level:?} {version} {spec}: {found:?}");
     }
 }
 
-fn town(labels: &Value) -> FakeCluster {
+fn cluster(labels: &Value) -> FakeCluster {
     let pod = json!({"metadata": {"name": "p", "namespace": "a"}, "spec": one(&json!({"privileged": true}))});
     FakeCluster::default().with("namespaces", &json!({"metadata": {"name": "a", "labels": labels}})).with("pods", &pod)
 }
 
 #[test]
 fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
-    let town = town(
+    let cluster = cluster(
         &json!({"pod-security.kubernetes.io/enforce": "baseline", "pod-security.kubernetes.io/warn": "restricted",
         "pod-security.kubernetes.io/warn-version": "v1.20", "pod-security.kubernetes.io/audit": "restricted"}),
     );
     let pod = |context: Value| json!({"metadata": {"name": "q", "namespace": "a"}, "spec": one(&context)});
-    let refused = town.create(&[&PLUGIN], "pods", &mut pod(json!({"privileged": true}))).expect_err("privileged");
+    let refused = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({"privileged": true}))).expect_err("privileged");
     let want = "pods \"q\" is forbidden: violates PodSecurity \"baseline:latest\": privileged (container \"a\" must not set securityContext.privileged=true)";
     assert_eq!((refused.code, refused.message.as_str()), (403, want));
-    let notes = town.create(&[&PLUGIN], "pods", &mut pod(json!({}))).expect("told only");
+    let notes = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({}))).expect("told only");
     assert!(
         notes.warnings[0]
             .starts_with("would violate PodSecurity \"restricted:v1.20\": allowPrivilegeEscalation != false ("),
@@ -158,30 +162,40 @@ fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
     );
     let template = json!({"spec": one(&json!({"privileged": true}))});
     let mut deployment = json!({"metadata": {"name": "d", "namespace": "a"}, "spec": {"template": template}});
-    let notes = town.create(&[&PLUGIN], "deployments.apps", &mut deployment).expect("templates are only told of");
+    let notes = cluster.create(&[&PLUGIN], "deployments.apps", &mut deployment).expect("templates are only told of");
     assert_eq!(notes.warnings.len(), 1);
     let old = pod(json!({"privileged": true}));
-    assert!(town.ask(&[&PLUGIN], "pods", "", Some(&old), &mut old.clone()).is_ok(), "nothing that matters changed");
+    assert!(
+        cluster.admit_and_validate(&[&PLUGIN], "pods", "", Some(&old), &mut old.clone()).is_ok(),
+        "nothing that matters changed"
+    );
     let mut other = old.clone();
     other["spec"]["containers"][0]["image"] = "other".into();
-    assert!(town.ask(&[&PLUGIN], "pods", "", Some(&old), &mut other).is_err());
+    assert!(cluster.admit_and_validate(&[&PLUGIN], "pods", "", Some(&old), &mut other).is_err());
 }
 
 #[test]
 fn labels_are_checked_and_a_stricter_policy_says_whom_it_would_refuse() {
     let namespace =
         |level: &str| json!({"metadata": {"name": "a", "labels": {"pod-security.kubernetes.io/enforce": level}}});
-    let town = town(&json!({}));
-    let refused = town.create(&[&PLUGIN], "namespaces", &mut namespace("strict")).expect_err("no level");
+    let cluster = cluster(&json!({}));
+    let refused = cluster.create(&[&PLUGIN], "namespaces", &mut namespace("strict")).expect_err("no level");
     let want = "Namespace \"a\" is invalid: metadata.labels[pod-security.kubernetes.io/enforce]: Invalid value: \"strict\": must be one of privileged, baseline, restricted";
     assert_eq!((refused.code, refused.message.as_str()), (422, want));
     let old = namespace("privileged");
-    let notes = town.ask(&[&PLUGIN], "namespaces", "", Some(&old), &mut namespace("baseline")).expect("told");
+    let notes =
+        cluster.admit_and_validate(&[&PLUGIN], "namespaces", "", Some(&old), &mut namespace("baseline")).expect("told");
     let want = [
         "existing pods in namespace \"a\" violate the new PodSecurity enforce level \"baseline:latest\"",
         "p: privileged",
     ];
     assert_eq!(notes.warnings, want);
-    let notes = town.ask(&[&PLUGIN], "namespaces", "", Some(&namespace("restricted")), &mut namespace("baseline"));
+    let notes = cluster.admit_and_validate(
+        &[&PLUGIN],
+        "namespaces",
+        "",
+        Some(&namespace("restricted")),
+        &mut namespace("baseline"),
+    );
     assert!(notes.expect("laxer").warnings.is_empty());
 }

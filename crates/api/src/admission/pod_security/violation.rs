@@ -1,15 +1,15 @@
-//! The words in which checks tell what they found, and the parts of a pod that they all read.
+//! The input and result of a pod security check, and helpers that format Kubernetes' messages.
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// What a check looks at: a pod, or what a template says of pods.
+/// The parts of a pod or pod template that checks read.
 #[derive(Clone, Copy, Debug)]
-pub struct Pod<'a> {
+pub struct PodParts<'a> {
     pub annotations: &'a Value,
     pub spec: &'a Value,
 }
 
-/// What a pod does that its policy does not allow.
+/// A failed check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub reason: String,
@@ -20,24 +20,23 @@ pub(super) fn violation(reason: &str, detail: String) -> Option<Violation> {
     Some(Violation { reason: reason.to_owned(), detail })
 }
 
-impl<'a> Pod<'a> {
-    /// Init containers, containers, ephemeral ones.
+impl<'a> PodParts<'a> {
+    /// Returns init containers, containers and ephemeral containers, in that order.
     pub(super) fn containers(self) -> impl Iterator<Item = &'a Value> {
         let lists = ["initContainers", "containers", "ephemeralContainers"];
         lists.into_iter().filter_map(move |list| self.spec[list].as_array()).flatten()
     }
 
-    /// The names of the containers of which `bad` holds.
-    pub(super) fn bad(self, bad: impl Fn(&'a Value) -> bool) -> Vec<&'a str> {
+    /// Returns the names of the containers that match the predicate.
+    pub(super) fn containers_where(self, bad: impl Fn(&'a Value) -> bool) -> Vec<&'a str> {
         self.containers().filter(|container| bad(container)).map(name).collect()
     }
 
-    /// Its own security context.
+    /// Returns the pod-level security context.
     pub(super) fn context(self) -> &'a Value {
         &self.spec["securityContext"]
     }
 
-    /// A windows pod has no use for what only Linux knows.
     pub(super) fn windows(self) -> bool {
         self.spec["os"]["name"] == "windows"
     }
@@ -62,19 +61,19 @@ pub(super) fn quoted<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Strin
 }
 
 /// `container "a"`, `containers "a", "b"`.
-pub(super) fn named(containers: &[&str]) -> String {
+pub(super) fn describe_containers(containers: &[&str]) -> String {
     format!("{} {}", plural("container", "containers", containers.len()), quoted(containers))
 }
 
-/// `pod and container "a"`: who set something. `None` if nobody did.
-pub(super) fn setters(pod: bool, containers: &[&str]) -> Option<String> {
+/// Names the places that set a field, as in `pod and container "a"`. Returns `None` if there are none.
+pub(super) fn describe_setters(pod: bool, containers: &[&str]) -> Option<String> {
     let pod = pod.then(|| "pod".to_owned());
-    let containers = (!containers.is_empty()).then(|| named(containers));
+    let containers = (!containers.is_empty()).then(|| describe_containers(containers));
     let all: Vec<String> = pod.into_iter().chain(containers).collect();
     (!all.is_empty()).then(|| all.join(" and "))
 }
 
-/// The texts of a list, or of one member, that `allowed` does not know.
-pub(super) fn strange<'a>(texts: impl Iterator<Item = &'a Value>, allowed: &[&str]) -> BTreeSet<&'a str> {
+/// Returns the strings that are not in `allowed`.
+pub(super) fn disallowed<'a>(texts: impl Iterator<Item = &'a Value>, allowed: &[&str]) -> BTreeSet<&'a str> {
     texts.filter_map(Value::as_str).filter(|text| !allowed.contains(text)).collect()
 }

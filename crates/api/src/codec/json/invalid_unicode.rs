@@ -1,28 +1,27 @@
-//! Texts that are JSON but for characters that are none: Go's decoder puts U+FFFD for bytes that are no UTF-8 and for halves of surrogate
-//! pairs, and goes on. It changes nothing else.
+//! Replaces invalid UTF-8 and unpaired surrogates in JSON with U+FFFD, as Go's decoder does.
 
-const NONE: &[u8] = "\u{fffd}".as_bytes();
+const REPLACEMENT: &[u8] = "\u{fffd}".as_bytes();
 
-/// The text with U+FFFD for every character that is none; what stands outside of strings is not looked at.
-pub(super) fn mended(bytes: &[u8]) -> Vec<u8> {
+/// Returns the text with each invalid character replaced. It does not check the JSON syntax.
+pub(super) fn replace(bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
-        escapes(chunk.valid().as_bytes(), &mut out);
+        replace_surrogates(chunk.valid().as_bytes(), &mut out);
         for _ in chunk.invalid() {
-            out.extend_from_slice(NONE);
+            out.extend_from_slice(REPLACEMENT);
         }
     }
     out
 }
 
-fn escapes(mut rest: &[u8], out: &mut Vec<u8>) {
+fn replace_surrogates(mut rest: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
         out.extend_from_slice(&rest[..at]);
         rest = &rest[at..];
         let taken = match (unit(rest), rest.get(6..).and_then(unit)) {
             (Some(0xd800..0xdc00), Some(0xdc00..0xe000)) => 12,
             (Some(0xd800..0xe000), _) => {
-                out.extend_from_slice(NONE);
+                out.extend_from_slice(REPLACEMENT);
                 rest = &rest[6..];
                 continue;
             }
@@ -35,7 +34,7 @@ fn escapes(mut rest: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(rest);
 }
 
-/// The number of an escape `\u1234` that stands first.
+/// Returns the UTF-16 code unit of a leading `\u1234` escape.
 fn unit(text: &[u8]) -> Option<u32> {
     let digits = std::str::from_utf8(text.strip_prefix(b"\\u")?.get(..4)?).ok()?;
     digits.bytes().all(|digit| digit.is_ascii_hexdigit()).then(|| u32::from_str_radix(digits, 16).ok())?
@@ -43,7 +42,7 @@ fn unit(text: &[u8]) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::mended;
+    use super::replace;
 
     #[test]
     fn what_is_no_character_is_replaced() {
@@ -56,7 +55,7 @@ mod tests {
             (b"\"\\", "\"\\"),
             (b"\"\\u12", "\"\\u12"),
         ] {
-            assert_eq!(String::from_utf8(mended(text)).expect("UTF-8"), want);
+            assert_eq!(String::from_utf8(replace(text)).expect("UTF-8"), want);
         }
     }
 }

@@ -1,106 +1,110 @@
-//! What is wrong with a text that is no JSON, in the words of Go's decoder, which clients have come to know. It reads no values, and
-//! however deep a text nests, it does not recurse.
+//! Describes a JSON syntax error with the message of Go's `encoding/json`. The scanner builds no values and does not
+//! recurse.
 
-/// What stands open around a place.
+/// An array or object that is not yet closed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Open {
+enum Container {
     List,
     Object,
 }
 
-/// What may come next.
+/// The tokens that may come next.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Next {
+enum Expected {
     Value,
     ValueOrEnd,
     Key,
     KeyOrEnd,
     Colon,
-    /// After a value: a comma, or the end of what stands open.
+    /// After a value: a comma or a closing bracket.
     After,
 }
 
-/// What is wrong first; `None`: it is JSON.
-pub(super) fn of(bytes: &[u8]) -> Option<String> {
-    let mut scan = Scan { bytes, at: 0 };
-    scan.text().err().map(|fault| match fault {
-        Fault::End => "unexpected end of JSON input".to_owned(),
-        Fault::Character(context) => {
-            let shown = bytes.get(scan.at).copied().map(shown).unwrap_or_default();
-            format!("invalid character {shown} {context}")
+/// Returns the first syntax error, or `None` for valid JSON.
+pub(super) fn find(bytes: &[u8]) -> Option<String> {
+    let mut scan = Scanner { bytes, at: 0 };
+    scan.text().err().map(|error| match error {
+        SyntaxError::End => "unexpected end of JSON input".to_owned(),
+        SyntaxError::Character(context) => {
+            let character = bytes.get(scan.at).copied().map(quote_byte).unwrap_or_default();
+            format!("invalid character {character} {context}")
         }
     })
 }
 
-enum Fault {
+enum SyntaxError {
     End,
-    /// The character at the place of the scan, and where it was met.
+    /// The character at the scanner's position is invalid in this context.
     Character(String),
 }
 
-struct Scan<'a> {
+struct Scanner<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl Scan<'_> {
-    fn text(&mut self) -> Result<(), Fault> {
-        let (mut open, mut next) = (Vec::new(), Next::Value);
+impl Scanner<'_> {
+    fn text(&mut self) -> Result<(), SyntaxError> {
+        let (mut open, mut next) = (Vec::new(), Expected::Value);
         loop {
             self.space();
-            if next == Next::After && open.is_empty() {
-                return if self.at == self.bytes.len() { Ok(()) } else { wrong("after top-level value") };
+            if next == Expected::After && open.is_empty() {
+                return if self.at == self.bytes.len() { Ok(()) } else { invalid_character("after top-level value") };
             }
-            let found = *self.bytes.get(self.at).ok_or(Fault::End)?;
+            let found = *self.bytes.get(self.at).ok_or(SyntaxError::End)?;
             next = match (next, found, open.last()) {
-                (Next::ValueOrEnd, b']', _) | (Next::KeyOrEnd, b'}', _) => self.close(&mut open),
-                (Next::Value | Next::ValueOrEnd, _, _) => self.value(found, &mut open)?,
-                (Next::Key | Next::KeyOrEnd, b'"', _) => {
+                (Expected::ValueOrEnd, b']', _) | (Expected::KeyOrEnd, b'}', _) => self.close(&mut open),
+                (Expected::Value | Expected::ValueOrEnd, _, _) => self.value(found, &mut open)?,
+                (Expected::Key | Expected::KeyOrEnd, b'"', _) => {
                     self.string()?;
-                    Next::Colon
+                    Expected::Colon
                 }
-                (Next::Key | Next::KeyOrEnd, _, _) => return wrong("looking for beginning of object key string"),
-                (Next::Colon, b':', _) => self.step(Next::Value),
-                (Next::Colon, _, _) => return wrong("after object key"),
-                (Next::After, b',', Some(Open::Object)) => self.step(Next::Key),
-                (Next::After, b',', Some(Open::List)) => self.step(Next::Value),
-                (Next::After, b'}', Some(Open::Object)) | (Next::After, b']', Some(Open::List)) => {
+                (Expected::Key | Expected::KeyOrEnd, _, _) => {
+                    return invalid_character("looking for beginning of object key string");
+                }
+                (Expected::Colon, b':', _) => self.step(Expected::Value),
+                (Expected::Colon, _, _) => return invalid_character("after object key"),
+                (Expected::After, b',', Some(Container::Object)) => self.step(Expected::Key),
+                (Expected::After, b',', Some(Container::List)) => self.step(Expected::Value),
+                (Expected::After, b'}', Some(Container::Object)) | (Expected::After, b']', Some(Container::List)) => {
                     self.close(&mut open)
                 }
-                (Next::After, _, Some(Open::Object)) => return wrong("after object key:value pair"),
-                (Next::After, _, _) => return wrong("after array element"),
+                (Expected::After, _, Some(Container::Object)) => {
+                    return invalid_character("after object key:value pair");
+                }
+                (Expected::After, _, _) => return invalid_character("after array element"),
             };
         }
     }
 
-    fn step(&mut self, next: Next) -> Next {
+    fn step(&mut self, next: Expected) -> Expected {
         self.at += 1;
         next
     }
 
-    fn close(&mut self, open: &mut Vec<Open>) -> Next {
+    fn close(&mut self, open: &mut Vec<Container>) -> Expected {
         open.pop();
-        self.step(Next::After)
+        self.step(Expected::After)
     }
 
-    fn value(&mut self, first: u8, open: &mut Vec<Open>) -> Result<Next, Fault> {
+    fn value(&mut self, first: u8, open: &mut Vec<Container>) -> Result<Expected, SyntaxError> {
         match first {
             b'{' => {
-                open.push(Open::Object);
-                return Ok(self.step(Next::KeyOrEnd));
+                open.push(Container::Object);
+                return Ok(self.step(Expected::KeyOrEnd));
             }
             b'[' => {
-                open.push(Open::List);
-                return Ok(self.step(Next::ValueOrEnd));
+                open.push(Container::List);
+                return Ok(self.step(Expected::ValueOrEnd));
             }
             b'"' => self.string()?,
             b'-' | b'0'..=b'9' => self.number()?,
             b't' => self.literal("true")?,
             b'f' => self.literal("false")?,
             b'n' => self.literal("null")?,
-            _ => return wrong("looking for beginning of value"),
+            _ => return invalid_character("looking for beginning of value"),
         }
-        Ok(Next::After)
+        Ok(Expected::After)
     }
 
     fn space(&mut self) {
@@ -109,23 +113,23 @@ impl Scan<'_> {
         }
     }
 
-    fn literal(&mut self, word: &str) -> Result<(), Fault> {
+    fn literal(&mut self, word: &str) -> Result<(), SyntaxError> {
         for letter in word.bytes() {
-            if *self.bytes.get(self.at).ok_or(Fault::End)? != letter {
-                return wrong(&format!("in literal {word} (expecting {})", shown(letter)));
+            if *self.bytes.get(self.at).ok_or(SyntaxError::End)? != letter {
+                return invalid_character(&format!("in literal {word} (expecting {})", quote_byte(letter)));
             }
             self.at += 1;
         }
         Ok(())
     }
 
-    fn string(&mut self) -> Result<(), Fault> {
+    fn string(&mut self) -> Result<(), SyntaxError> {
         self.at += 1;
         loop {
-            match *self.bytes.get(self.at).ok_or(Fault::End)? {
+            match *self.bytes.get(self.at).ok_or(SyntaxError::End)? {
                 b'"' => break,
                 b'\\' => self.escape()?,
-                0..0x20 => return wrong("in string literal"),
+                0..0x20 => return invalid_character("in string literal"),
                 _ => {}
             }
             self.at += 1;
@@ -135,24 +139,24 @@ impl Scan<'_> {
     }
 
     /// Ends at the last character of the escape.
-    fn escape(&mut self) -> Result<(), Fault> {
+    fn escape(&mut self) -> Result<(), SyntaxError> {
         self.at += 1;
-        match *self.bytes.get(self.at).ok_or(Fault::End)? {
+        match *self.bytes.get(self.at).ok_or(SyntaxError::End)? {
             b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => Ok(()),
             b'u' => {
                 for _ in 0..4 {
                     self.at += 1;
-                    if !self.bytes.get(self.at).ok_or(Fault::End)?.is_ascii_hexdigit() {
-                        return wrong("in \\u hexadecimal character escape");
+                    if !self.bytes.get(self.at).ok_or(SyntaxError::End)?.is_ascii_hexdigit() {
+                        return invalid_character("in \\u hexadecimal character escape");
                     }
                 }
                 Ok(())
             }
-            _ => wrong("in string escape code"),
+            _ => invalid_character("in string escape code"),
         }
     }
 
-    fn number(&mut self) -> Result<(), Fault> {
+    fn number(&mut self) -> Result<(), SyntaxError> {
         if self.bytes[self.at] == b'-' {
             self.at += 1;
         }
@@ -176,9 +180,9 @@ impl Scan<'_> {
     }
 
     /// One digit or more.
-    fn digits(&mut self, context: &str) -> Result<(), Fault> {
-        if !self.bytes.get(self.at).ok_or(Fault::End)?.is_ascii_digit() {
-            return wrong(context);
+    fn digits(&mut self, context: &str) -> Result<(), SyntaxError> {
+        if !self.bytes.get(self.at).ok_or(SyntaxError::End)?.is_ascii_digit() {
+            return invalid_character(context);
         }
         while self.bytes.get(self.at).is_some_and(u8::is_ascii_digit) {
             self.at += 1;
@@ -187,12 +191,12 @@ impl Scan<'_> {
     }
 }
 
-fn wrong<T>(context: &str) -> Result<T, Fault> {
-    Err(Fault::Character(context.to_owned()))
+fn invalid_character<T>(context: &str) -> Result<T, SyntaxError> {
+    Err(SyntaxError::Character(context.to_owned()))
 }
 
-/// A byte as Go quotes a character.
-fn shown(byte: u8) -> String {
+/// Quotes a byte as Go quotes a character.
+fn quote_byte(byte: u8) -> String {
     match byte {
         b'\'' => "'\\''".into(),
         b'"' => "'\"'".into(),
@@ -212,7 +216,7 @@ fn shown(byte: u8) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::of;
+    use super::find;
     use proptest::prelude::*;
 
     #[test]
@@ -243,16 +247,16 @@ mod tests {
             ("\u{e4}", "invalid character '\u{c3}' looking for beginning of value"),
             ("'a'", "invalid character '\\'' looking for beginning of value"),
         ] {
-            assert_eq!(of(text.as_bytes()).unwrap_or_default(), want, "{text}");
+            assert_eq!(find(text.as_bytes()).unwrap_or_default(), want, "{text}");
         }
-        assert!(of("[".repeat(1_000_000).as_bytes()).is_some());
+        assert!(find("[".repeat(1_000_000).as_bytes()).is_some());
     }
 
     proptest! {
         #[test]
         fn it_finds_fault_with_what_is_refused(text in "[\\[\\]{}:,\"a0-9.eE+\\- tru\\\\]{0,24}") {
             let reads = serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok();
-            prop_assert_eq!(of(text.as_bytes()).is_none(), reads, "{}", text);
+            prop_assert_eq!(find(text.as_bytes()).is_none(), reads, "{}", text);
         }
     }
 }

@@ -1,48 +1,48 @@
-//! JSON into protobuf: an object, a list, a watch event, as Kubernetes' generated code writes them (proto2, fields by number, maps by
-//! key). It writes what the JSON says and no zeros beside it. It knows no request.
+//! Encodes JSON objects, lists and watch events as protobuf, like Kubernetes' generated code (proto2, fields sorted by
+//! number, maps by key). Fields missing from the JSON are not written.
 //!
-//! An answer is `k8s\0` and a `runtime.Unknown`; a watch is frames of a length (4 bytes, big endian) and a bare `meta/v1` WatchEvent,
-//! whose object is a whole envelope again.
+//! A response is `k8s\0` and a `runtime.Unknown`. A watch frame is a length (4 bytes, big endian) and a bare `meta/v1`
+//! WatchEvent, whose object has its own envelope.
 use crate::codec::protobuf::envelope::{MAGIC, of_kind};
-use crate::codec::protobuf::plan::{Kind, Plans, Step, plans};
-use crate::codec::protobuf::reverse_writer::Back;
-use crate::codec::protobuf::tree::{Members, Node, read};
+use crate::codec::protobuf::plan::{FieldPlan, FieldType, Plans, plans};
+use crate::codec::protobuf::reverse_writer::ReverseWriter;
+use crate::codec::protobuf::tree::{FieldValue, MessageFields, read};
 use crate::format::base64;
 use crate::schema::structure::Shape;
 use crate::status::Status;
 
-/// Writes the objects of one message.
+/// Encodes objects of one message type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Printer {
     message: u16,
 }
 
 impl Printer {
-    /// For the message of that name (`api::kind::Kind::message`); `None` if there is none.
+    /// Returns the encoder of the named message, or `None` if it is unknown.
     #[must_use]
     pub fn of(message: &str) -> Option<Self> {
         plans().find(message).map(|message| Self { message })
     }
 
-    /// For a kind by its names, stored or not: Scale, Status, reviews.
+    /// Returns the encoder of a kind, including kinds that are not stored: Scale, Status, reviews.
     #[must_use]
     pub fn of_kind(api_version: &str, kind: &str) -> Option<Self> {
         Self::of(of_kind(api_version, kind)?.name)
     }
 
-    /// For `PartialObjectMetadata`: what it writes of an object of any kind is the metadata alone.
+    /// Returns the encoder of `PartialObjectMetadata`, which writes only the metadata of any object.
     #[must_use]
     pub fn metadata() -> Self {
         Self { message: Plans::metadata() }
     }
 
-    /// The object in `json`, in an envelope that gives it this version and kind.
+    /// Encodes `json` in an envelope with this version and kind.
     ///
     /// # Errors
-    /// 500 if `json` is no JSON object.
+    /// 500 if `json` is not a JSON object.
     pub fn object(self, api_version: &str, kind: &str, json: &[u8]) -> Result<Vec<u8>, Status> {
-        let mut members = read(json, self.message).map_err(broken)?;
-        let mut out = Back::new(json.len() + ENVELOPE_BYTES);
+        let mut members = read(json, self.message).map_err(encoding_error)?;
+        let mut out = ReverseWriter::new(json.len() + ENVELOPE_BYTES);
         out.put(NO_CONTENT_TYPE);
         let start = out.written();
         message(&mut out, self.message, &mut members);
@@ -51,10 +51,10 @@ impl Printer {
         Ok(out.take())
     }
 
-    /// A list of the objects; `meta` is the JSON of its ListMeta.
+    /// Encodes a list. `meta` is the JSON of its ListMeta.
     ///
     /// # Errors
-    /// 500 if one of them is no JSON object.
+    /// 500 if an item is not a JSON object.
     pub fn list<B: AsRef<[u8]>>(
         self,
         api_version: &str,
@@ -62,17 +62,17 @@ impl Printer {
         meta: &[u8],
         items: impl DoubleEndedIterator<Item = B>,
     ) -> Result<Vec<u8>, Status> {
-        let mut out = Back::new(LIST_BYTES);
+        let mut out = ReverseWriter::new(LIST_BYTES);
         out.put(NO_CONTENT_TYPE);
         let start = out.written();
         for item in items.rev() {
-            let mut members = read(item.as_ref(), self.message).map_err(broken)?;
+            let mut members = read(item.as_ref(), self.message).map_err(encoding_error)?;
             let mark = out.written();
             message(&mut out, self.message, &mut members);
             out.close(2, mark);
         }
         let mark = out.written();
-        message(&mut out, plans().list_meta, &mut read(meta, plans().list_meta).map_err(broken)?);
+        message(&mut out, plans().list_meta, &mut read(meta, plans().list_meta).map_err(encoding_error)?);
         out.close(1, mark);
         out.close(2, start);
         envelope(&mut out, api_version, kind);
@@ -80,10 +80,10 @@ impl Printer {
     }
 }
 
-/// Adds a frame of a watch: `what` happened to the object in `envelope`.
+/// Appends a watch frame with the event type and the object in `envelope`.
 pub fn event(buffer: &mut Vec<u8>, what: &str, envelope: &[u8]) {
-    // Only the heads are written backwards; the object's bytes follow them.
-    let mut head = Back::new(EVENT_BYTES);
+    // Only the headers are written backwards; the object's bytes follow them.
+    let mut head = ReverseWriter::new(EVENT_BYTES);
     head.head(1, envelope.len());
     let raw = head.written() + envelope.len();
     head.head(2, raw);
@@ -95,20 +95,20 @@ pub fn event(buffer: &mut Vec<u8>, what: &str, envelope: &[u8]) {
     buffer.extend_from_slice(envelope);
 }
 
-/// What an envelope takes beside the object, about.
+/// The approximate overhead of an envelope.
 const ENVELOPE_BYTES: usize = 128;
-/// What a watch event takes beside its object.
+/// The approximate overhead of a watch event.
 const EVENT_BYTES: usize = 32;
-/// The room a list begins with.
+/// The initial buffer size for a list.
 const LIST_BYTES: usize = 4_096;
 /// Unknown's contentEncoding and contentType, both empty.
 const NO_CONTENT_TYPE: &[u8] = &[0x1a, 0, 0x22, 0];
 
-fn broken(why: serde_json::Error) -> Status {
-    Status::internal(format!("an object cannot be read: {why}"))
+fn encoding_error(why: serde_json::Error) -> Status {
+    Status::internal(format!("cannot encode the object as protobuf: {why}"))
 }
 
-fn envelope(out: &mut Back, api_version: &str, kind: &str) {
+fn envelope(out: &mut ReverseWriter, api_version: &str, kind: &str) {
     let mark = out.written();
     out.text(2, kind.as_bytes());
     out.text(1, api_version.as_bytes());
@@ -116,7 +116,7 @@ fn envelope(out: &mut Back, api_version: &str, kind: &str) {
     out.put(MAGIC);
 }
 
-fn message(out: &mut Back, number: u16, members: &mut Members<'_>) {
+fn message(out: &mut ReverseWriter, number: u16, members: &mut MessageFields<'_>) {
     let plan = plans().get(number);
     members.sort_by_key(|(at, _)| *at);
     for (at, node) in members.iter_mut().rev() {
@@ -124,77 +124,81 @@ fn message(out: &mut Back, number: u16, members: &mut Members<'_>) {
     }
 }
 
-fn field(out: &mut Back, step: Step, node: &mut Node<'_>) {
+fn field(out: &mut ReverseWriter, step: FieldPlan, node: &mut FieldValue<'_>) {
     match (step.shape, node) {
-        (Shape::List, Node::List(items)) => {
-            items.iter_mut().rev().for_each(|item| one(out, step.number, step.kind, item))
+        (Shape::List, FieldValue::List(items)) => {
+            items.iter_mut().rev().for_each(|item| write_value(out, step.number, step.kind, item))
         }
-        (Shape::Map, Node::Map(entries)) => {
+        (Shape::Map, FieldValue::Map(entries)) => {
             entries.sort_by(|(a, _), (b, _)| a.cmp(b));
             for (key, value) in entries.iter_mut().rev() {
                 let mark = out.written();
-                one(out, 2, step.kind, value);
+                write_value(out, 2, step.kind, value);
                 out.text(1, key.as_bytes());
                 out.close(step.number, mark);
             }
         }
-        // Absent, unless it is one of a list.
-        (Shape::One, Node::Raw("null")) => {}
-        (Shape::One, node) => one(out, step.number, step.kind, node),
+        // Null is omitted, except as a list item.
+        (Shape::One, FieldValue::Raw("null")) => {}
+        (Shape::One, node) => write_value(out, step.number, step.kind, node),
         _ => {}
     }
 }
 
-fn one(out: &mut Back, number: u32, kind: Kind, node: &mut Node<'_>) {
+fn write_value(out: &mut ReverseWriter, number: u32, kind: FieldType, node: &mut FieldValue<'_>) {
     let mark = out.written();
     match (kind, node) {
-        (Kind::Bool, Node::Bool(flag)) => return out.number(number, u64::from(*flag)),
-        (Kind::Int, Node::Int(value)) => return out.number(number, value.cast_unsigned()),
-        (Kind::Double, Node::Double(value)) => return out.double(number, *value),
-        (Kind::Text, Node::Text(text)) => return out.text(number, text.as_bytes()),
-        (Kind::Bytes, Node::Text(text)) => return out.text(number, &base64::decode(text).unwrap_or_default()),
-        (Kind::Message(inner), Node::Message(members)) => message(out, inner, members),
-        (Kind::Quantity, Node::Text(text)) => out.text(1, text.as_bytes()),
-        (Kind::IntOrString, Node::Int(value)) => int_or_string(out, 0, *value, ""),
-        (Kind::IntOrString, Node::Text(text)) => int_or_string(out, 1, 0, text),
-        (Kind::Time, Node::Text(text)) => time(out, text),
-        (Kind::Any, Node::Raw("null")) => {}
-        (Kind::Any, Node::Raw(text)) => out.text(1, text.as_bytes()),
-        (Kind::Strings, Node::List(items)) => texts(out, 1, items),
-        (Kind::SchemaOrBool, Node::Bool(flag)) => out.number(1, u64::from(*flag)),
-        (Kind::SchemaOrBool, Node::Message(members)) => {
+        (FieldType::Bool, FieldValue::Bool(flag)) => return out.number(number, u64::from(*flag)),
+        (FieldType::Int, FieldValue::Int(value)) => return out.number(number, value.cast_unsigned()),
+        (FieldType::Double, FieldValue::Double(value)) => return out.double(number, *value),
+        (FieldType::Text, FieldValue::Text(text)) => return out.text(number, text.as_bytes()),
+        (FieldType::Bytes, FieldValue::Text(text)) => {
+            return out.text(number, &base64::decode(text).unwrap_or_default());
+        }
+        (FieldType::Message(inner), FieldValue::Message(members)) => message(out, inner, members),
+        (FieldType::Quantity, FieldValue::Text(text)) => out.text(1, text.as_bytes()),
+        (FieldType::IntOrString, FieldValue::Int(value)) => int_or_string(out, 0, *value, ""),
+        (FieldType::IntOrString, FieldValue::Text(text)) => int_or_string(out, 1, 0, text),
+        (FieldType::Time, FieldValue::Text(text)) => time(out, text),
+        (FieldType::Any, FieldValue::Raw("null")) => {}
+        (FieldType::Any, FieldValue::Raw(text)) => out.text(1, text.as_bytes()),
+        (FieldType::Strings, FieldValue::List(items)) => texts(out, 1, items),
+        (FieldType::SchemaOrBool, FieldValue::Bool(flag)) => out.number(1, u64::from(*flag)),
+        (FieldType::SchemaOrBool, FieldValue::Message(members)) => {
             schema(out, 2, members);
             out.number(1, 1);
         }
-        (Kind::SchemaOrArray | Kind::SchemaOrStrings, Node::Message(members)) => schema(out, 1, members),
-        (Kind::SchemaOrStrings, Node::List(items)) => texts(out, 2, items),
-        (Kind::SchemaOrArray, Node::List(items)) => {
-            items.iter_mut().rev().for_each(|item| one(out, 2, Kind::Message(plans().schema), item));
+        (FieldType::SchemaOrArray | FieldType::SchemaOrStrings, FieldValue::Message(members)) => {
+            schema(out, 1, members)
+        }
+        (FieldType::SchemaOrStrings, FieldValue::List(items)) => texts(out, 2, items),
+        (FieldType::SchemaOrArray, FieldValue::List(items)) => {
+            items.iter_mut().rev().for_each(|item| write_value(out, 2, FieldType::Message(plans().schema), item));
         }
         _ => return,
     }
     out.close(number, mark);
 }
 
-fn schema(out: &mut Back, number: u32, members: &mut Members<'_>) {
+fn schema(out: &mut ReverseWriter, number: u32, members: &mut MessageFields<'_>) {
     let mark = out.written();
     message(out, plans().schema, members);
     out.close(number, mark);
 }
 
-fn texts(out: &mut Back, number: u32, items: &mut [Node<'_>]) {
-    items.iter_mut().rev().for_each(|item| one(out, number, Kind::Text, item));
+fn texts(out: &mut ReverseWriter, number: u32, items: &mut [FieldValue<'_>]) {
+    items.iter_mut().rev().for_each(|item| write_value(out, number, FieldType::Text, item));
 }
 
-/// All three are always written.
-fn int_or_string(out: &mut Back, which: u64, number: i64, text: &str) {
+/// Kubernetes always writes all three fields.
+fn int_or_string(out: &mut ReverseWriter, which: u64, number: i64, text: &str) {
     out.text(3, text.as_bytes());
     out.number(2, number.cast_unsigned());
     out.number(1, which);
 }
 
-/// {1 seconds, 2 nanos}, both always; what is no time is none.
-fn time(out: &mut Back, text: &str) {
+/// Writes both of {1 seconds, 2 nanos}, or nothing if the time is invalid.
+fn time(out: &mut ReverseWriter, text: &str) {
     let Ok(stamp) = text.parse::<jiff::Timestamp>() else { return };
     let nanos = i64::from(stamp.subsec_nanosecond());
     out.number(2, nanos.rem_euclid(NANOS).cast_unsigned());

@@ -1,23 +1,23 @@
-//! Bytes written from the end to the beginning: the length of what was written is known when its head is. It knows no message.
+//! Writes protobuf from back to front, so that a field's length is known when its header is written.
 
-/// What was written stands at the end of `bytes`.
-pub(crate) struct Back {
+/// The output is `bytes[at..]`.
+pub(crate) struct ReverseWriter {
     bytes: Vec<u8>,
     at: usize,
 }
 
-impl Back {
-    /// Room for so many bytes; more is made when it is needed.
-    pub(crate) fn new(room: usize) -> Self {
-        Self { bytes: vec![0; room], at: room }
+impl ReverseWriter {
+    /// The buffer starts with this capacity and grows as needed.
+    pub(crate) fn new(capacity: usize) -> Self {
+        Self { bytes: vec![0; capacity], at: capacity }
     }
 
-    /// How much was written.
+    /// Returns the number of bytes written.
     pub(crate) fn written(&self) -> usize {
         self.bytes.len() - self.at
     }
 
-    /// All of it.
+    /// Returns the output.
     pub(crate) fn take(mut self) -> Vec<u8> {
         self.bytes.drain(..self.at);
         self.bytes
@@ -34,17 +34,17 @@ impl Back {
 
     fn grow(&mut self, need: usize) {
         let written = self.written();
-        let room = (self.bytes.len() + need).next_power_of_two().max(64) * 2;
-        let mut larger = vec![0; room];
-        larger[room - written..].copy_from_slice(&self.bytes[self.at..]);
-        self.at = room - written;
+        let capacity = (self.bytes.len() + need).next_power_of_two().max(64) * 2;
+        let mut larger = vec![0; capacity];
+        larger[capacity - written..].copy_from_slice(&self.bytes[self.at..]);
+        self.at = capacity - written;
         self.bytes = larger;
     }
 
     pub(crate) fn varint(&mut self, mut number: u64) {
         let (mut digits, mut count) = ([0_u8; 10], 0);
         loop {
-            // Seven bits are left of it.
+            // The mask leaves seven bits, so the cast is exact.
             digits[count] = (number & 0x7f) as u8;
             number >>= 7;
             if number == 0 {
@@ -56,7 +56,7 @@ impl Back {
         self.put(&digits[..=count]);
     }
 
-    /// A number of any type.
+    /// Writes a varint field.
     pub(crate) fn number(&mut self, field: u32, number: u64) {
         self.varint(number);
         self.varint(u64::from(field) << 3);
@@ -72,12 +72,12 @@ impl Back {
         self.head(field, text.len());
     }
 
-    /// Everything since `mark` was written (`written()` then) is the field's.
+    /// Writes the header of a field that holds all bytes since `mark`, an earlier result of `written()`.
     pub(crate) fn close(&mut self, field: u32, mark: usize) {
         self.head(field, self.written() - mark);
     }
 
-    /// The head of so many bytes.
+    /// Writes the tag and length of a length-delimited field.
     pub(crate) fn head(&mut self, field: u32, length: usize) {
         self.varint(length as u64);
         self.varint(u64::from(field) << 3 | 2);

@@ -1,4 +1,4 @@
-//! Tests of the protobuf decoder: bytes written here by the rules of the wire, damage, and chance.
+//! Tests of the protobuf decoder with hand-written, corrupted and random bytes.
 use super::parse;
 use proptest::prelude::*;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
-//! JSON text read by the plan of its message: only what will be written, in places that writing needs no names for. It never copies
-//! a text that can be borrowed, and drops what is not of its type, for what is stored was checked when it was written.
-use crate::codec::protobuf::plan::{Kind, Plans, plans};
+//! Parses JSON into the tree that the protobuf encoder writes. Strings are borrowed where possible. Unknown fields and
+//! values of the wrong type are dropped, because stored objects were already validated.
+use crate::codec::protobuf::plan::{FieldType, Plans, plans};
 use crate::schema::structure::Shape;
 use serde::Deserialize as _;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -8,60 +8,63 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt::Formatter;
 
-pub(super) enum Node<'a> {
+pub(super) enum FieldValue<'a> {
     Bool(bool),
     Int(i64),
     Double(f64),
     Text(Cow<'a, str>),
     /// JSON text.
     Raw(&'a str),
-    List(Vec<Node<'a>>),
-    Map(Vec<(Cow<'a, str>, Node<'a>)>),
-    Message(Members<'a>),
+    List(Vec<FieldValue<'a>>),
+    Map(Vec<(Cow<'a, str>, FieldValue<'a>)>),
+    Message(MessageFields<'a>),
 }
 
-/// Members by the places of their steps, in no order.
-pub(super) type Members<'a> = Vec<(u16, Node<'a>)>;
+/// The fields of a message, unsorted, each with its index in the plan.
+pub(super) type MessageFields<'a> = Vec<(u16, FieldValue<'a>)>;
 
 /// Reads `json` as the message.
-pub(super) fn read(json: &[u8], message: u16) -> Result<Members<'_>, serde_json::Error> {
+pub(super) fn read(json: &[u8], message: u16) -> Result<MessageFields<'_>, serde_json::Error> {
     let mut deserializer = serde_json::Deserializer::from_slice(json);
-    let seed = Seed { plans: plans(), shape: Shape::One, kind: Kind::Message(message) };
+    let seed = FieldSeed { plans: plans(), shape: Shape::One, kind: FieldType::Message(message) };
     match seed.deserialize(&mut deserializer)? {
-        Some(Node::Message(members)) => Ok(members),
-        _ => Err(serde_json::Error::custom("it is no object")),
+        Some(FieldValue::Message(members)) => Ok(members),
+        _ => Err(serde_json::Error::custom("expected a JSON object")),
     }
 }
 
 #[derive(Clone, Copy)]
-struct Seed {
+struct FieldSeed {
     plans: &'static Plans,
     shape: Shape,
-    kind: Kind,
+    kind: FieldType,
 }
 
-impl Seed {
-    fn of(self, kind: Kind) -> Self {
+impl FieldSeed {
+    fn of(self, kind: FieldType) -> Self {
         Self { shape: Shape::One, kind, ..self }
     }
 
-    fn text<'a>(self, text: Cow<'a, str>) -> Option<Node<'a>> {
-        let is = matches!(self.kind, Kind::Text | Kind::Bytes | Kind::Quantity | Kind::IntOrString | Kind::Time);
-        (is && self.shape == Shape::One).then_some(Node::Text(text))
+    fn text<'a>(self, text: Cow<'a, str>) -> Option<FieldValue<'a>> {
+        let is = matches!(
+            self.kind,
+            FieldType::Text | FieldType::Bytes | FieldType::Quantity | FieldType::IntOrString | FieldType::Time
+        );
+        (is && self.shape == Shape::One).then_some(FieldValue::Text(text))
     }
 
-    fn members<'de, A: MapAccess<'de>>(self, message: u16, mut map: A) -> Result<Members<'de>, A::Error> {
+    fn members<'de, A: MapAccess<'de>>(self, message: u16, mut map: A) -> Result<MessageFields<'de>, A::Error> {
         let plan = self.plans.get(message);
-        let mut members = Members::with_capacity(map.size_hint().unwrap_or(8));
-        while let Some(Name(name)) = map.next_key()? {
-            let Some(path) = plan.place(&name) else {
+        let mut members = MessageFields::with_capacity(map.size_hint().unwrap_or(8));
+        while let Some(FieldName(name)) = map.next_key()? {
+            let Some(path) = plan.index_path(&name) else {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             };
             let (mut inner, mut step) = (plan, None);
             for at in path {
                 let found = inner.steps[usize::from(*at)];
-                if let Kind::Message(number) = found.kind {
+                if let FieldType::Message(number) = found.kind {
                     inner = self.plans.get(number);
                 }
                 step = Some(found);
@@ -69,42 +72,42 @@ impl Seed {
             let Some(step) = step else { continue };
             let seed = Self { shape: step.shape, kind: step.kind, ..self };
             if let Some(node) = map.next_value_seed(seed)? {
-                place(&mut members, path, node);
+                insert_at(&mut members, path, node);
             }
         }
         Ok(members)
     }
 }
 
-/// Puts a member where `path` leads.
-fn place<'a>(members: &mut Members<'a>, path: &[u16], node: Node<'a>) {
+/// Inserts a field at the index path, creating inlined messages as needed.
+fn insert_at<'a>(members: &mut MessageFields<'a>, path: &[u16], node: FieldValue<'a>) {
     let Some((at, rest)) = path.split_first() else { return };
     if rest.is_empty() {
         members.push((*at, node));
         return;
     }
     let known = members.iter().position(|(known, _)| known == at).unwrap_or_else(|| {
-        members.push((*at, Node::Message(Vec::new())));
+        members.push((*at, FieldValue::Message(Vec::new())));
         members.len() - 1
     });
-    if let Node::Message(inner) = &mut members[known].1 {
-        place(inner, rest, node);
+    if let FieldValue::Message(inner) = &mut members[known].1 {
+        insert_at(inner, rest, node);
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Seed {
-    type Value = Option<Node<'de>>;
+impl<'de> DeserializeSeed<'de> for FieldSeed {
+    type Value = Option<FieldValue<'de>>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        if self.kind == Kind::Any && self.shape == Shape::One {
-            return <&RawValue>::deserialize(deserializer).map(|raw| Some(Node::Raw(raw.get())));
+        if self.kind == FieldType::Any && self.shape == Shape::One {
+            return <&RawValue>::deserialize(deserializer).map(|raw| Some(FieldValue::Raw(raw.get())));
         }
         deserializer.deserialize_any(self)
     }
 }
 
-impl<'de> Visitor<'de> for Seed {
-    type Value = Option<Node<'de>>;
+impl<'de> Visitor<'de> for FieldSeed {
+    type Value = Option<FieldValue<'de>>;
 
     fn expecting(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
         f.write_str("JSON")
@@ -115,16 +118,16 @@ impl<'de> Visitor<'de> for Seed {
     }
 
     fn visit_bool<E: Error>(self, flag: bool) -> Result<Self::Value, E> {
-        let is = matches!(self.kind, Kind::Bool | Kind::SchemaOrBool) && self.shape == Shape::One;
-        Ok(is.then_some(Node::Bool(flag)))
+        let is = matches!(self.kind, FieldType::Bool | FieldType::SchemaOrBool) && self.shape == Shape::One;
+        Ok(is.then_some(FieldValue::Bool(flag)))
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<Self::Value, E> {
         Ok(match self.kind {
             _ if self.shape != Shape::One => None,
-            Kind::Int | Kind::IntOrString => Some(Node::Int(number)),
-            Kind::Double => Some(Node::Double(number as f64)),
-            Kind::Quantity => Some(Node::Text(Cow::Owned(number.to_string()))),
+            FieldType::Int | FieldType::IntOrString => Some(FieldValue::Int(number)),
+            FieldType::Double => Some(FieldValue::Double(number as f64)),
+            FieldType::Quantity => Some(FieldValue::Text(Cow::Owned(number.to_string()))),
             _ => None,
         })
     }
@@ -137,7 +140,7 @@ impl<'de> Visitor<'de> for Seed {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Self::Value, E> {
-        Ok((self.kind == Kind::Double && self.shape == Shape::One).then_some(Node::Double(number)))
+        Ok((self.kind == FieldType::Double && self.shape == Shape::One).then_some(FieldValue::Double(number)))
     }
 
     fn visit_borrowed_str<E: Error>(self, text: &'de str) -> Result<Self::Value, E> {
@@ -155,8 +158,8 @@ impl<'de> Visitor<'de> for Seed {
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
         let item = match (self.shape, self.kind) {
             (Shape::List, kind) => self.of(kind),
-            (Shape::One, Kind::SchemaOrArray) => self.of(Kind::Message(self.plans.schema)),
-            (Shape::One, Kind::Strings | Kind::SchemaOrStrings) => self.of(Kind::Text),
+            (Shape::One, FieldType::SchemaOrArray) => self.of(FieldType::Message(self.plans.schema)),
+            (Shape::One, FieldType::Strings | FieldType::SchemaOrStrings) => self.of(FieldType::Text),
             _ => {
                 while seq.next_element::<IgnoredAny>()?.is_some() {}
                 return Ok(None);
@@ -166,23 +169,23 @@ impl<'de> Visitor<'de> for Seed {
         while let Some(node) = seq.next_element_seed(item)? {
             items.extend(node);
         }
-        Ok(Some(Node::List(items)))
+        Ok(Some(FieldValue::List(items)))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         match (self.shape, self.kind) {
             (Shape::Map, kind) => {
                 let (value, mut entries) = (self.of(kind), Vec::new());
-                while let Some(Name(name)) = map.next_key()? {
+                while let Some(FieldName(name)) = map.next_key()? {
                     if let Some(node) = map.next_value_seed(value)? {
                         entries.push((name, node));
                     }
                 }
-                Ok(Some(Node::Map(entries)))
+                Ok(Some(FieldValue::Map(entries)))
             }
-            (Shape::One, Kind::Message(message)) => Ok(Some(Node::Message(self.members(message, map)?))),
-            (Shape::One, Kind::SchemaOrArray | Kind::SchemaOrBool | Kind::SchemaOrStrings) => {
-                Ok(Some(Node::Message(self.members(self.plans.schema, map)?)))
+            (Shape::One, FieldType::Message(message)) => Ok(Some(FieldValue::Message(self.members(message, map)?))),
+            (Shape::One, FieldType::SchemaOrArray | FieldType::SchemaOrBool | FieldType::SchemaOrStrings) => {
+                Ok(Some(FieldValue::Message(self.members(self.plans.schema, map)?)))
             }
             _ => {
                 while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
@@ -192,25 +195,25 @@ impl<'de> Visitor<'de> for Seed {
     }
 }
 
-/// A member's name, borrowed if it can be.
-struct Name<'a>(Cow<'a, str>);
+/// A field name, borrowed if possible.
+struct FieldName<'a>(Cow<'a, str>);
 
-impl<'de> serde::Deserialize<'de> for Name<'de> {
+impl<'de> serde::Deserialize<'de> for FieldName<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Text;
         impl<'de> Visitor<'de> for Text {
-            type Value = Name<'de>;
+            type Value = FieldName<'de>;
 
             fn expecting(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
                 f.write_str("a name")
             }
 
             fn visit_borrowed_str<E: Error>(self, text: &'de str) -> Result<Self::Value, E> {
-                Ok(Name(Cow::Borrowed(text)))
+                Ok(FieldName(Cow::Borrowed(text)))
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
-                Ok(Name(Cow::Owned(text.to_owned())))
+                Ok(FieldName(Cow::Owned(text.to_owned())))
             }
         }
         deserializer.deserialize_str(Text)

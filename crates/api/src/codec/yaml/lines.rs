@@ -1,30 +1,30 @@
-//! In which lines of a YAML document the members stand that it has twice. It reads lines, not values, and is sure of block style only:
-//! in flow style it names the last line that has the member.
+//! Finds the line numbers of duplicate keys in YAML. The result is exact for block style. For flow style it is the last
+//! line that contains the key.
 
-/// Line (from 1) and name of each of `duplicates`, which are paths as the reader tells them.
+/// Returns the line (from 1) and the key of each path in `duplicates`.
 #[must_use]
 pub fn twice(document: &[u8], duplicates: &[String]) -> Vec<(usize, String)> {
     let text = String::from_utf8_lossy(document);
-    let mut seen = in_blocks(&text);
+    let mut seen = block_duplicates(&text);
     let mut found = Vec::new();
     for path in duplicates {
         let name = path.rsplit(['.', ']']).next().unwrap_or(path);
         let at = seen.iter().position(|(_, key)| key == name);
-        let line = at.map(|at| seen.remove(at).0).unwrap_or_else(|| last(&text, name));
+        let line = at.map(|at| seen.remove(at).0).unwrap_or_else(|| last_line_with(&text, name));
         found.push((line, name.to_owned()));
     }
     found
 }
 
-fn last(text: &str, name: &str) -> usize {
+fn last_line_with(text: &str, name: &str) -> usize {
     let lines = text.lines().enumerate();
     lines.filter(|(_, line)| line.contains(name) && line.contains(':')).last().map_or(1, |(at, _)| at + 1)
 }
 
-/// Members that a block has twice: where the second stands.
-fn in_blocks(text: &str) -> Vec<(usize, String)> {
+/// Returns the line and name of each repeated key in a block mapping.
+fn block_duplicates(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    // Open blocks: how far they are set in, and the members seen.
+    // The open blocks, each with its indentation and its keys so far.
     let mut blocks: Vec<(usize, Vec<String>)> = Vec::new();
     for (at, line) in text.lines().enumerate() {
         let mut rest = line.trim_start_matches(' ');
@@ -33,7 +33,7 @@ fn in_blocks(text: &str) -> Vec<(usize, String)> {
         }
         let mut indent = line.len() - rest.len();
         while let Some(item) = rest.strip_prefix("- ") {
-            // A new item is a new block, whatever the one before it had.
+            // Each list item starts a new block.
             blocks.retain(|(known, _)| *known <= indent);
             let inner = item.trim_start_matches(' ');
             indent += rest.len() - inner.len();

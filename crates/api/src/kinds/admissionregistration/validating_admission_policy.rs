@@ -28,7 +28,7 @@ fn default(spec: &mut Value) {
     }
 }
 
-/// Which requests a policy is for.
+/// Sets the defaults of a MatchResources.
 pub(crate) fn default_match_resources(matched: &mut Value) {
     set(matched, "matchPolicy", json!("Equivalent"));
     set(matched, "namespaceSelector", json!({}));
@@ -149,7 +149,7 @@ fn validate_param_kind(kind: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// Which requests a policy or a binding is for.
+/// Validates the MatchResources of a policy or binding.
 pub(crate) fn validate_match_resources(matched: &Value, path: &str, errors: &mut FieldErrors) {
     let policy = require_text(matched, "matchPolicy", path, errors);
     if !policy.is_empty() {

@@ -33,7 +33,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         validate_param_ref(&spec["paramRef"], errors);
     }
     if spec["matchResources"].is_object() {
-        // Kubernetes spells its path so.
+        // Kubernetes' message has this misspelled path.
         validate_match_resources(&spec["matchResources"], "spec.matchResouces", errors);
     }
     let (field, actions) = ("spec.validationActions", texts(spec, "validationActions"));

@@ -103,7 +103,7 @@ pub(crate) fn validate_selectors(value: &Value, path: &str, errors: &mut FieldEr
     }
 }
 
-/// A name of at least three parts.
+/// Validates a domain name with at least three labels.
 fn validate_fully_qualified_name(own: &str, path: &str, errors: &mut FieldErrors) {
     if own.is_empty() {
         errors.required(path, "");
@@ -117,7 +117,7 @@ fn validate_fully_qualified_name(own: &str, path: &str, errors: &mut FieldErrors
     }
 }
 
-/// Where a webhook or a conversion is asked.
+/// Validates a webhook's `clientConfig`.
 fn validate_client_config(client: &Value, path: &str, errors: &mut FieldErrors) {
     let (url, service) = (&client["url"], &client["service"]);
     if url.is_string() == service.is_object() {
@@ -213,7 +213,7 @@ fn validate_review_versions(hook: &Value, path: &str, errors: &mut FieldErrors) 
     }
 }
 
-/// Operations, groups, versions and resources that something is for.
+/// Validates the operations, groups, versions and resources of a rule.
 pub(crate) fn validate_rule(rule: &Value, path: &str, errors: &mut FieldErrors) {
     let several = |member: &str, star: &str| {
         let list = texts(rule, member);

@@ -36,7 +36,6 @@ fn default(spec: &mut Value) {
     }
 }
 
-/// An APIService: which server answers for a group and version.
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let spec = &value["spec"];
     let (group, version) = (text(spec, "group"), text(spec, "version"));

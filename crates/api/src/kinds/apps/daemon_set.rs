@@ -84,7 +84,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     not_negative(spec, "spec", &["minReadySeconds", "revisionHistoryLimit"], errors);
 }
 
-/// A node has either too few of a DaemonSet's pods for a while or too many.
+/// Exactly one of `maxUnavailable` and `maxSurge` must be non-zero.
 fn validate_rolling_update(rolling: &Value, path: &str, errors: &mut FieldErrors) {
     let steps = workload::validate_rolling_limits(rolling, path, errors);
     for member in ["maxUnavailable", "maxSurge"] {

@@ -100,7 +100,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     not_negative(spec, "spec", &["replicas", "minReadySeconds"], errors);
     not_negative(&spec["ordinals"], "spec.ordinals", &["start"], errors);
     let selector = labels::validate_workload_selector(spec, "statefulset", errors);
-    // Its pods' mounts may name claims that are not among the volumes, so Kubernetes looks at no more of the template.
+    // Volume mounts may name claim templates instead of volumes, so Kubernetes does not validate the whole pod spec.
     workload::validate_template_labels(spec, selector.as_ref(), errors);
     let meta = &spec["template"]["metadata"];
     labels::validate(meta, "labels", "spec.template.labels", errors);

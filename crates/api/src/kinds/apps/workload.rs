@@ -46,7 +46,7 @@ pub(crate) fn validate_template_labels(spec: &Value, selector: Option<&LabelSele
     }
 }
 
-/// Pods that are kept running start again, and have no end.
+/// The pods of a long-running workload must always restart and have no deadline.
 pub(crate) fn validate_long_running(spec: &Value, of: &str, errors: &mut FieldErrors) {
     let pod = &spec["template"]["spec"];
     one_of("spec.template.spec.restartPolicy", text(pod, "restartPolicy"), &["Always"], errors);
@@ -56,7 +56,7 @@ pub(crate) fn validate_long_running(spec: &Value, of: &str, errors: &mut FieldEr
     }
 }
 
-/// Whether `maxUnavailable` and `maxSurge` are none.
+/// Validates `maxUnavailable` and `maxSurge`, and returns whether each is zero.
 pub(crate) fn validate_rolling_limits(rolling: &Value, path: &str, errors: &mut FieldErrors) -> [bool; 2] {
     ["maxUnavailable", "maxSurge"].map(|member| {
         let value = &rolling[member];
@@ -65,7 +65,7 @@ pub(crate) fn validate_rolling_limits(rolling: &Value, path: &str, errors: &mut 
     })
 }
 
-/// A number or a percentage that is none; what cannot be read counts as none, too.
+/// Whether a number or percentage is zero. An invalid value counts as zero.
 pub(crate) fn is_zero(value: &Value) -> bool {
     match value.as_str() {
         Some(text) => parse_percent(text).is_none_or(|share| share == 0),
@@ -73,7 +73,7 @@ pub(crate) fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// The number before the sign, if it is a percentage.
+/// Parses a percentage such as `25%`.
 fn parse_percent(text: &str) -> Option<u64> {
     let digits = text.strip_suffix('%').filter(|digits| !digits.is_empty())?;
     let all = digits.bytes().all(|byte| byte.is_ascii_digit());
@@ -86,7 +86,7 @@ pub(crate) fn validate_at_most_100_percent(value: &Value, path: &str, errors: &m
     }
 }
 
-/// A number of pods, or a percentage of them.
+/// Validates a number or percentage of pods.
 pub(crate) fn validate_int_or_percent(value: &Value, path: &str, errors: &mut FieldErrors) {
     if let Some(text) = value.as_str() {
         if parse_percent(text).is_none() {
@@ -99,21 +99,21 @@ pub(crate) fn validate_int_or_percent(value: &Value, path: &str, errors: &mut Fi
     }
 }
 
-/// The selector says which pods are its own: it stays.
+/// The selector is immutable.
 pub(crate) fn validate_selector_unchanged(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old["selector"] != new["selector"] {
         invalid_formatted("spec.selector", &go_selector(&new["selector"]), IMMUTABLE, errors);
     }
 }
 
-/// Complains where a part is more than the whole.
+/// Reports an error if the count `part` exceeds the count `whole`.
 pub(crate) fn validate_not_above(status: &Value, part: &str, whole: &str, detail: &str, errors: &mut FieldErrors) {
     if number(status, part) > number(status, whole) {
         errors.invalid(child_path("status", part), &status[part], detail);
     }
 }
 
-/// A count that only goes up.
+/// `collisionCount` must not decrease.
 pub(crate) fn validate_collision_count(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let member = "collisionCount";
     if !old[member].is_null() && number(new, member) < number(old, member) {

@@ -43,7 +43,7 @@ const COLUMNS: &[Column] = &[
 
 const WINDOW_SECONDS_MAX: i64 = 3_600;
 const PERIOD_SECONDS_MAX: i64 = 1_800;
-/// Kinds of metrics, and the members that tell of them, in the order in which Kubernetes looks for them.
+/// The metric types and their fields, in the order in which Kubernetes checks them.
 const METRICS: [(&str, &str); 5] = [
     ("Object", "object"),
     ("External", "external"),
@@ -53,7 +53,7 @@ const METRICS: [(&str, &str); 5] = [
 ];
 const METRIC_KINDS: [&str; 5] = ["ContainerResource", "External", "Object", "Pods", "Resource"];
 
-/// What an autoscaler scales by, in the newer form, and how fast.
+/// Sets the default minimum, and for v2 the default metrics and scaling behavior.
 fn default(kind: &Kind, spec: &mut Value) {
     set(spec, "minReplicas", json!(1));
     if &*kind.version != "v2" {
@@ -96,7 +96,7 @@ fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErro
     }
 }
 
-/// `least`: the fewest replicas it may ask for.
+/// `least` is the lowest allowed `minReplicas`.
 fn validate_spec(spec: &Value, min: i64, errors: &mut FieldErrors) {
     let (fewest, max) = (&spec["minReplicas"], number(spec, "maxReplicas"));
     if fewest.as_i64().is_some_and(|fewest| fewest < min) {

@@ -52,7 +52,7 @@ const COLUMNS: &[Column] = &[
     .wide(),
 ];
 
-/// A CronJob's name leaves room for the time that its jobs' names end with.
+/// The names of a CronJob's Jobs add a time suffix, which must also fit.
 const CRON_NAME_BYTES_MAX: usize = 52;
 
 fn default(spec: &mut Value) {
@@ -82,7 +82,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     not_negative(spec, "spec", &["successfulJobsHistoryLimit", "failedJobsHistoryLimit"], errors);
 }
 
-/// What cron would not read.
+/// Validates `spec.schedule`.
 fn validate_schedule(spec: &Value, errors: &mut FieldErrors) {
     let (own, zone) = (text(spec, "schedule"), spec["timeZone"].as_str());
     if own.is_empty() {
@@ -98,7 +98,7 @@ fn validate_schedule(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// A zone that is none.
+/// Validates `spec.timeZone`.
 fn validate_time_zone(spec: &Value, errors: &mut FieldErrors) {
     let (Some(zone), field) = (spec["timeZone"].as_str(), "spec.timeZone") else { return };
     let file = |part: &str| {
@@ -127,7 +127,7 @@ fn validate_create(value: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// Only a zone that is new is judged.
+/// The time zone is validated only if it changed.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old["timeZone"] != new["timeZone"] {
         validate_time_zone(new, errors);

@@ -59,11 +59,11 @@ const COLUMNS: &[Column] = &[
     workload::SELECTOR_COLUMN,
 ];
 
-/// What may be said anew of the pods of a Job that has not begun: where they may go, and what is written on them.
+/// Scheduling fields of the pod template that may change before the Job has started.
 const MUTABLE_SCHEDULING_FIELDS: [&str; 3] = ["nodeSelector", "tolerations", "schedulingGates"];
-/// Pods at once, and failed indexes that are told, of a Job whose pods have indexes.
+/// The maximum `parallelism` and `maxFailedIndexes` of an indexed Job.
 const INDEXED_MAX: i64 = 100_000;
-/// Beyond so many completions, one that counts failures by index may run and tell of fewer.
+/// Above this number of completions, a Job with `backoffLimitPerIndex` has the lower limits below.
 const COMPLETIONS_MANY: i64 = 100_000;
 const MANY_PARALLEL_MAX: i64 = 10_000;
 const MANY_FAILED_MAX: i64 = 10_000;
@@ -83,7 +83,7 @@ fn default(spec: &mut Value) {
     pod::defaults::default_template(object_mut(spec, "template"));
 }
 
-/// A condition of a failed pod that is named is one that it has.
+/// The status of a pod condition pattern defaults to `True`.
 pub(crate) fn default_pod_failure_policy(job: &mut Value) {
     if is_missing(job, "podFailurePolicy") {
         return;
@@ -95,7 +95,7 @@ pub(crate) fn default_pod_failure_policy(job: &mut Value) {
     }
 }
 
-/// The spec of a Job, or of a CronJob's jobs, at `path`.
+/// Validates the spec of a Job or of a CronJob's job template.
 pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let counts = [
         "parallelism",
@@ -126,7 +126,7 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     }
 }
 
-/// What depends on whether each of its pods has an index.
+/// Validates `completionMode` and the fields that depend on it.
 fn validate_completion_mode(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let mode = text(spec, "completionMode");
     if !mode.is_empty() {
@@ -172,7 +172,7 @@ fn validate_indexed(spec: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// Its pods' names are host names. Its selector is made for it, unless it says that it brings its own.
+/// The pods' host names must be valid. The selector must be the generated one, unless `manualSelector` is set.
 fn validate_create(value: &Value, errors: &mut FieldErrors) {
     let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
     let completions = number(spec, "completions");
@@ -221,7 +221,7 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// What stays of a template even before its Job has begun.
+/// Returns the parts of a pod template that are immutable even before the Job has started.
 fn without_mutable_fields(template: &Value) -> Value {
     let mut template = template.clone();
     if let Some(meta) = template["metadata"].as_object_mut() {

@@ -75,9 +75,9 @@ const USAGES: [&str; 23] = [
     "timestamping",
 ];
 const LEGACY_SIGNER: &str = "kubernetes.io/legacy-unknown";
-/// A certificate lives at least so many seconds.
+/// The minimum `expirationSeconds`.
 const SECONDS_MIN: i64 = 600;
-/// Conditions that are true or not there.
+/// Conditions whose status must be `True`.
 const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
@@ -169,7 +169,7 @@ fn validate_conditions(status: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// What was decided stays, and only `/approval` decides; only `/status` brings the certificate, once.
+/// Decisions cannot be removed. Only `/approval` may approve or deny, and only `/status` may set the certificate, once.
 fn validate_update(old: &Value, new: &Value, subresource: &str, errors: &mut FieldErrors) {
     let (before, after) = (&old["status"], &new["status"]);
     let of = |status: &Value, kind: &str| -> Vec<Value> {

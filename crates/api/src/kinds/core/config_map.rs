@@ -47,7 +47,7 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// Bytes of a value that is written in base64.
+/// Returns the decoded length of a base64 value.
 pub(crate) fn decoded_len(data: &Value) -> usize {
     let text = data.as_str().unwrap_or_default();
     text.len() / 4 * 3 - text.bytes().rev().take_while(|byte| *byte == b'=').count().min(text.len() / 4 * 3)

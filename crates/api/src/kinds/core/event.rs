@@ -56,7 +56,7 @@ const COLUMNS: &[Column] = &[
 
 const SHORT_MAX: usize = 128;
 const NOTE_MAX: usize = 1_024;
-/// Members that the younger group lets nobody change: as kept, as complained of.
+/// Fields that are immutable through events.k8s.io: the stored name, and the name in errors.
 const IMMUTABLE_FIELDS: [(&str, &str); 12] = [
     ("involvedObject", "involvedObject"),
     ("reason", "reason"),
@@ -72,7 +72,7 @@ const IMMUTABLE_FIELDS: [(&str, &str); 12] = [
     ("reportingInstance", "reportingInstance"),
 ];
 
-/// An event as a client of `kind` wrote it.
+/// Validates an event in the format of `kind`.
 fn validate(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
     let event = CONVERSION.storage_form(kind, value);
     let (own, about) = (text(&event["metadata"], "namespace"), text(&event["involvedObject"], "namespace"));
@@ -108,7 +108,7 @@ fn validate_length(event: &Value, member: &str, max: usize, errors: &mut FieldEr
     }
 }
 
-/// What the younger group asks of a new event.
+/// The additional requirements of events.k8s.io for a new event.
 fn validate_create(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
     if kind.group.is_empty() {
         return;
@@ -145,7 +145,7 @@ fn validate_series(event: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// Through the younger group only the series goes on.
+/// Through events.k8s.io, only `series` may change.
 fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErrors) {
     if kind.group.is_empty() {
         return;
@@ -157,7 +157,7 @@ fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErro
     for (member, path) in IMMUTABLE_FIELDS {
         immutable(&old[member], &new[member], path, errors);
     }
-    // A time is the same whichever way it is written.
+    // Times are normalized, so equal times have equal text.
     immutable(&old["eventTime"], &new["eventTime"], "eventTime", errors);
 }
 

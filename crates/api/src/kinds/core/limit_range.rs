@@ -73,7 +73,7 @@ fn validate_resource_names(limit: &Value, kind: &str, path: &str, errors: &mut F
     }
 }
 
-/// The least is not above the most, and what is given unasked is between them.
+/// Checks that the minimum does not exceed the maximum, and that the defaults lie between them.
 fn validate_bounds(limit: &Value, path: &str, errors: &mut FieldErrors) {
     let lists = ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"];
     let resources: BTreeSet<&str> =

@@ -57,7 +57,7 @@ fn default(value: &mut Value) {
     }
 }
 
-/// What holds a namespace, as `/finalize` writes it.
+/// Validates `spec.finalizers`, which `/finalize` writes.
 fn validate_finalizers(spec: &Value, errors: &mut FieldErrors) {
     for (index, own) in texts(spec, "finalizers").into_iter().enumerate() {
         let field = format!("spec.finalizers[{index}]");

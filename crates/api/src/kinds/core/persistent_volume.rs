@@ -5,6 +5,7 @@ use crate::kinds::core::persistent_volume_claim::{
 use crate::kinds::core::pod;
 use crate::kinds::defaults::{object_mut, set};
 use crate::kinds::strategy::Strategy;
+use crate::object::key::Key;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{IMMUTABLE, immutable, members, optional_name, optional_one_of, text};
@@ -51,6 +52,38 @@ const COLUMNS: &[Column] = &[
     .wide(),
 ];
 
+/// Returns the claim that the volume is bound to or reserved for.
+#[must_use]
+pub fn bound_claim(volume: &Value) -> Option<Key> {
+    let claim = &volume["spec"]["claimRef"];
+    Some(Key::new("persistentvolumeclaims", claim["namespace"].as_str()?, claim["name"].as_str()?))
+}
+
+/// Returns the Secrets that a node needs to mount the volume (Kubernetes: `VisitPVSecretNames`). The secrets of a
+/// CSI controller are not among them.
+pub fn node_secrets(volume: &Value) -> impl Iterator<Item = Key> {
+    let spec = &volume["spec"];
+    let key = |namespace: Option<&str>, name: &Value| Some(Key::new("secrets", namespace?, name.as_str()?));
+    // Older sources default to the claim's namespace.
+    let claim_namespace = spec["claimRef"]["namespace"].as_str();
+    let azure =
+        key(spec["azureFile"]["secretNamespace"].as_str().or(claim_namespace), &spec["azureFile"]["secretName"]);
+    let references = [
+        (&spec["cephfs"]["secretRef"], claim_namespace),
+        (&spec["flexVolume"]["secretRef"], claim_namespace),
+        (&spec["iscsi"]["secretRef"], claim_namespace),
+        (&spec["rbd"]["secretRef"], claim_namespace),
+        (&spec["scaleIO"]["secretRef"], claim_namespace),
+        (&spec["cinder"]["secretRef"], None),
+        (&spec["storageos"]["secretRef"], None),
+        (&spec["csi"]["nodePublishSecretRef"], None),
+        (&spec["csi"]["nodeStageSecretRef"], None),
+        (&spec["csi"]["nodeExpandSecretRef"], None),
+    ];
+    let secrets = references.map(|(secret, default)| key(secret["namespace"].as_str().or(default), &secret["name"]));
+    secrets.into_iter().flatten().chain(azure)
+}
+
 fn default(spec: &mut Value) {
     set(spec, "persistentVolumeReclaimPolicy", json!("Retain"));
     set(spec, "volumeMode", json!("Filesystem"));
@@ -82,14 +115,14 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     validate_volume_mode(spec, errors);
 }
 
-/// What a volume is made of stays.
+/// The volume source is immutable.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let source = |spec: &Value| {
         let mut spec = spec.clone();
         if let Some(members) = spec.as_object_mut() {
             members.retain(|name, value| value.is_object() && pod::volumes::is_source(name));
             if let Some(csi) = members.get_mut("csi").and_then(Value::as_object_mut) {
-                // Credentials may be renewed.
+                // Secret references may change.
                 csi.retain(|name, _| !name.ends_with("SecretRef"));
             }
         }
@@ -108,4 +141,23 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 fn claim_cell(volume: &Value) -> String {
     let claim = &volume["spec"]["claimRef"];
     cells::scalar(&claim["name"]).map_or_else(String::new, |name| format!("{}/{name}", text(claim, "namespace")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_needs_the_mount_secrets_but_not_those_of_the_controller() {
+        let secrets = |source: &str, fields: Value| -> Vec<String> {
+            let volume = json!({"spec": {"claimRef": {"namespace": "ns", "name": "c"}, source: fields}});
+            node_secrets(&volume).map(|key| key.to_string()).collect()
+        };
+        let secret = |name: &str| json!({"namespace": "system", "name": name});
+        let csi = json!({"nodeStageSecretRef": secret("node"), "controllerPublishSecretRef": secret("controller")});
+        assert_eq!(secrets("csi", csi), ["secrets/system/node"]);
+        assert_eq!(secrets("rbd", json!({"secretRef": {"name": "s"}})), ["secrets/ns/s"]);
+        assert_eq!(secrets("azureFile", json!({"secretName": "s", "secretNamespace": "other"})), ["secrets/other/s"]);
+        assert!(secrets("csi", json!({"nodePublishSecretRef": {"name": "s"}})).is_empty());
+    }
 }

@@ -115,7 +115,8 @@ pub(crate) fn validate_volume_mode(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// A claim stays as it is, but for what a bound one asks for, its attributes, and the volume and class it is given once.
+/// The spec is immutable, except for a bound claim's requests and attributes class. Volume name and storage class may
+/// be set once.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (before, after) = (&old["spec"], &new["spec"]);
     let bound = text(&new["status"], "phase") == "Bound";

@@ -8,6 +8,7 @@ mod os;
 mod probes;
 pub mod qos;
 pub(crate) mod quota;
+pub mod references;
 mod resize;
 pub mod resources;
 mod security_context;

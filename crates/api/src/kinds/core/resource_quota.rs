@@ -28,7 +28,7 @@ const COLUMNS: &[Column] = &[
     Column::AGE,
 ];
 
-/// What a quota may count without a prefix.
+/// The standard quota resource names, which need no prefix.
 const QUOTA_NAMES: [&str; 18] = [
     "cpu",
     "memory",
@@ -58,7 +58,7 @@ const SCOPES: [&str; 7] = [
     "CrossNamespacePodAffinity",
     "VolumeAttributesClass",
 ];
-/// What may be counted of pods that ask for nothing.
+/// The resources that a quota with the BestEffort scope may limit.
 const BEST_EFFORT: [&str; 1] = ["pods"];
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
@@ -128,7 +128,7 @@ fn validate_scope_selector(selector: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// What a quota is for stays.
+/// The scopes are immutable.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let set = |spec: &Value| texts(spec, "scopes").into_iter().map(str::to_owned).collect::<BTreeSet<_>>();
     if set(old) != set(new) {
@@ -136,7 +136,7 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// The amounts that a controller wrote.
+/// Validates `status.hard` and `status.used`.
 fn validate_status(status: &Value, errors: &mut FieldErrors) {
     for list in ["hard", "used"] {
         for (resource, found) in members(status, list) {

@@ -38,7 +38,7 @@ const COLUMNS: &[Column] = &[
     Column::AGE,
 ];
 
-/// `stringData` is a way in only: it is written into `data`.
+/// `stringData` is write-only: it is merged into `data`.
 fn default(value: &mut Value) {
     let Some(object) = value.as_object_mut() else { return };
     if let Some(Value::Object(texts)) = object.remove("stringData") {

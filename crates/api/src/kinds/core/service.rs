@@ -87,7 +87,7 @@ fn default(value: &mut Value) {
     }
 }
 
-/// A headless service without a selector has both families unless it says otherwise, whatever the cluster has.
+/// A headless Service without a selector defaults to both IP families, regardless of the cluster's.
 fn default_ip_families(spec: &mut Value) {
     let headless = spec["clusterIP"] == "None" || spec["clusterIPs"][0] == "None";
     let of_others = headless && spec["selector"].as_object().is_none_or(serde_json::Map::is_empty);

@@ -15,23 +15,21 @@ const COLUMNS: &[Column] = &[
 
 /// The account of pods that name none.
 pub const DEFAULT: &str = "default";
-/// The ConfigMap in each namespace that says whose certificates are to be believed.
+/// The ConfigMap with the cluster's CA bundle, in each namespace.
 pub const ROOT_CA: &str = "kube-root-ca.crt";
-/// Where the cluster's authority is published, for the copies: namespace, name.
+/// Namespace and name of the published CA certificate, which is copied to each namespace.
 pub const AUTHORITY: (&str, &str) = ("kube-system", "cluster-ca");
 /// Where programs in pods look for their token.
 pub const TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// Seconds for which that token is asked: an hour, and seven by which Kubernetes knows that nobody chose it.
+/// The requested token lifetime: one hour, plus seven seconds that mark it as Kubernetes' default.
 pub const TOKEN_SECONDS: u64 = 3_607;
-/// The type of Secrets that hold a token without an end.
+/// The type of Secrets that hold a token without expiry.
 pub const TOKEN_SECRET: &str = "kubernetes.io/service-account-token";
 /// The annotations by which such a Secret names its account.
 pub const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 pub const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
-/// How the names of token volumes begin.
+/// The name prefix of token volumes.
 const VOLUME: &str = "kube-api-access-";
-/// The annotation of pods that a node agent runs by itself and only shows.
-const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// The ServiceAccount `default` of a namespace.
 #[must_use]
@@ -39,18 +37,12 @@ pub fn default_account(namespace: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": DEFAULT, "namespace": namespace}})
 }
 
-/// The copy of the cluster's authority in a namespace.
+/// Builds the `kube-root-ca.crt` ConfigMap of a namespace.
 #[must_use]
 pub fn root_ca(namespace: &str, pem: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"ca.crt": pem},
         "metadata": {"name": ROOT_CA, "namespace": namespace, "annotations": {"kubernetes.io/description":
             "Contains a CA bundle that can be used to verify the cluster's API server."}}})
-}
-
-/// Whether it is only the shadow of a pod that a node agent runs by itself.
-#[must_use]
-pub fn mirror(pod: &Value) -> bool {
-    pod["metadata"]["annotations"].get(MIRROR).is_some()
 }
 
 /// The account the pod names; `default` if it names none.
@@ -60,8 +52,9 @@ pub fn of_pod(pod: &Value) -> &str {
     named("serviceAccountName").or_else(|| named("serviceAccount")).unwrap_or(DEFAULT)
 }
 
-/// Completes a pod that runs as `account`: the names, the secrets for pulling images, and a volume with a token in every container that
-/// has nothing mounted there, unless the pod or else the account does not want it. `suffix` ends the volume's name.
+/// Sets a pod's account name and image pull secrets from `account`, and mounts a token in each container that has no
+/// mount at the token path. `automountServiceAccountToken` of the pod, or else of the account, can disable the mount.
+/// `suffix` is appended to the volume's name.
 pub fn complete(pod: &mut Value, account: &Value, suffix: &str) {
     let name = of_pod(pod).to_owned();
     let Some(spec) = pod.get_mut("spec").filter(|spec| spec.is_object()) else { return };
@@ -123,7 +116,7 @@ fn token_volume(name: &str) -> Value {
 mod tests {
     use super::*;
 
-    /// Names of volumes, and of what each container has mounted at the token's path.
+    /// Returns the names of the pod's volumes and of each container's mounts.
     fn given(spec: Value, account: &Value) -> (Vec<String>, Vec<Vec<String>>) {
         let mut pod = json!({"metadata": {"name": "p"}, "spec": spec});
         complete(&mut pod, account, "abcde");

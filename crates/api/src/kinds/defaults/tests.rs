@@ -1,4 +1,4 @@
-//! Tests of defaults: what kube-apiserver was recorded to add, and that twice is once.
+//! Tests that defaults match recordings of kube-apiserver and are idempotent.
 use crate::kinds;
 use crate::kinds::registry::KindRegistry;
 use serde_json::{Value, json};

@@ -219,7 +219,7 @@ fn validate_urls(rule: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// The conditions of either kind: each type once.
+/// Each condition type may occur only once.
 pub(crate) fn validate_status(status: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, condition) in items(status, "conditions").iter().enumerate() {

@@ -19,7 +19,7 @@ pub const STRATEGY: Strategy = Strategy {
 };
 
 const QUEUES_MAX: i64 = 10_000_000;
-/// Bits of the hash that deals hands of queues.
+/// The hash bits available for shuffle sharding.
 const HASH_BITS_MAX: u32 = 60;
 
 fn default(spec: &mut Value) {
@@ -134,7 +134,7 @@ fn validate_queuing(queuing: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// Bits that tell every hand of so many queues from every other.
+/// Returns the hash bits that shuffle sharding needs for this number of queues and hand size.
 fn required_entropy_bits(queues: i64, hand: i64) -> u32 {
     let mut hands: u128 = 1;
     for dealt in 0..hand {

@@ -135,7 +135,7 @@ fn validate_backend(backend: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// A reference to an object of any kind: `apiGroup`, `kind`, `name`.
+/// Validates a typed object reference: `apiGroup`, `kind`, `name`.
 pub(crate) fn validate_reference(reference: &Value, path: &str, errors: &mut FieldErrors) {
     if reference["apiGroup"].is_string() {
         let group = text(reference, "apiGroup");

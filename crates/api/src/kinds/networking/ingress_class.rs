@@ -65,7 +65,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// `example.com/path`.
+/// Validates a domain-prefixed path such as `example.com/path`.
 fn validate_domain_path(own: &str, path: &str, errors: &mut FieldErrors) {
     let Some((host, rest)) = own.split_once('/').filter(|(host, rest)| !host.is_empty() && !rest.is_empty()) else {
         let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";

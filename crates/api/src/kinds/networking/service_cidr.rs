@@ -46,7 +46,7 @@ fn validate_create(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// A second family may come to the first, nothing else.
+/// The only allowed change is adding a CIDR of the second IP family.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (before, after) = (texts(old, "cidrs"), texts(new, "cidrs"));
     if before.len() == after.len() || (before.len() == 1 && after.len() == 2) {

@@ -22,7 +22,6 @@ const COLUMNS: &[Column] = &[
     Column::AGE,
 ];
 
-/// A RuntimeClass (node.k8s.io).
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let handler = text(value, "handler");
     invalid_each("handler", handler, names::label(handler), errors);

@@ -49,7 +49,7 @@ fn validate_rules(value: &Value, namespaced: bool, errors: &mut FieldErrors) {
     }
 }
 
-/// How a ClusterRole is put together of others.
+/// Validates the `aggregationRule` of a ClusterRole.
 fn validate_aggregation_rule(value: &Value, errors: &mut FieldErrors) {
     let rule = &value["aggregationRule"];
     if !rule.is_object() {

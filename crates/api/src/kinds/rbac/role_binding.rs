@@ -47,7 +47,7 @@ fn default(value: &mut Value) {
     }
 }
 
-/// A RoleBinding or ClusterRoleBinding.
+/// Validates a RoleBinding or ClusterRoleBinding.
 fn validate(value: &Value, namespaced: bool, errors: &mut FieldErrors) {
     let role = &value["roleRef"];
     one_of("roleRef.apiGroup", text(role, "apiGroup"), &[GROUP], errors);
@@ -79,7 +79,7 @@ fn validate_subject(subject: &Value, path: &str, namespaced: bool, errors: &mut 
                 }
             }
             one_of(&format!("{path}.apiGroup"), group, &[""], errors);
-            // A RoleBinding's own namespace does not stand in.
+            // A ClusterRoleBinding has no namespace that the subject could inherit.
             if text(subject, "namespace").is_empty() && !namespaced {
                 errors.required(format!("{path}.namespace"), "");
             }
@@ -89,7 +89,7 @@ fn validate_subject(subject: &Value, path: &str, namespaced: bool, errors: &mut 
     }
 }
 
-/// What is bound stays: to bind another role is another binding.
+/// `roleRef` is immutable.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old["roleRef"] != new["roleRef"] {
         invalid_formatted("roleRef", &format_role_ref(&new["roleRef"]), "cannot change roleRef", errors);

@@ -10,7 +10,7 @@ pub const STRATEGY: Strategy = Strategy {
     ..Strategy::NONE
 };
 
-/// The most of anything that is listed in a claim.
+/// The maximum length of the lists in a claim.
 pub(crate) const LIST_MAX: usize = 32;
 const EXPRESSION_BYTES_MAX: usize = 10 * 1024;
 
@@ -21,7 +21,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// The items of a list, of which there may be so many.
+/// Checks the length of a list field and returns its items.
 pub(crate) fn bounded_items<'a>(
     value: &'a Value,
     member: &str,

@@ -47,7 +47,7 @@ fn default(spec: &mut Value) {
     }
 }
 
-/// How many devices are asked for.
+/// Sets the default allocation mode and count of a device request.
 fn default_device_request(request: &mut Value) {
     set(request, "allocationMode", json!("ExactCount"));
     if request["allocationMode"] == "ExactCount" {
@@ -91,7 +91,7 @@ fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// The requests that something is about.
+/// Validates a list of references to the claim's requests.
 fn validate_request_names(value: &Value, names: &BTreeSet<String>, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, own) in texts(value, "requests").into_iter().enumerate() {
@@ -129,7 +129,7 @@ fn validate_request(request: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// Which devices, and how many.
+/// Validates the device class, selectors and count of a request.
 fn validate_device_request(wanted: &Value, path: &str, errors: &mut FieldErrors) {
     require_name(wanted, "deviceClassName", path, names::subdomain, errors);
     device_class::validate_selectors(wanted, path, errors);
@@ -165,7 +165,7 @@ fn validate_toleration(toleration: &Value, path: &str, errors: &mut FieldErrors)
     }
 }
 
-/// What is claimed stays as it was asked for.
+/// The spec is immutable.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old != new {
         errors.invalid("spec", new, IMMUTABLE);

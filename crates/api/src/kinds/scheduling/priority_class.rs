@@ -30,7 +30,7 @@ const COLUMNS: &[Column] = &[
     }),
 ];
 
-/// The highest priority that is not kept for the system.
+/// The highest priority that is not reserved for the system.
 const PRIORITY_MAX: i64 = 1_000_000_000;
 const SYSTEM_CLASSES: [(&str, i64); 2] =
     [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];

@@ -79,7 +79,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    // Kubernetes calls it so.
+    // Kubernetes' message has this misspelled path.
     immutable(&old["attachRequired"], &new["attachRequired"], "spec.attachedRequired", errors);
     let modes = "volumeLifecycleModes";
     immutable(&old[modes], &new[modes], "spec.volumeLifecycleModes", errors);

@@ -26,7 +26,6 @@ const COLUMNS: &[Column] = &[
 
 const NODE_ID_BYTES_MAX: usize = 256;
 
-/// A CSINode: the drivers that a node has.
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, driver) in items(spec, "drivers").iter().enumerate() {
@@ -54,7 +53,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// A driver's entry stays as it is, but for how much it can attach.
+/// A driver's entry is immutable, except for `allocatable`.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let bare = |driver: &Value| {
         let mut driver = driver.clone();

@@ -37,7 +37,7 @@ const COLUMNS: &[Column] = &[
     Column::AGE,
 ];
 
-/// Parameters of a class: how many, and bytes of them all.
+/// The maximum number and total size of a class's parameters.
 const PARAMETERS_MAX: usize = 512;
 pub(crate) const PARAMETERS_BYTES_MAX: usize = 256 * 1024;
 

@@ -11,7 +11,6 @@ pub const STRATEGY: Strategy = Strategy {
     ..Strategy::NONE
 };
 
-/// A VolumeAttributesClass.
 fn validate(value: &Value, errors: &mut FieldErrors) {
     storage_class::validate_provisioner(value, "driverName", errors);
     storage_class::validate_parameters(value, false, errors);

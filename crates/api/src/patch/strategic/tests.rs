@@ -1,4 +1,4 @@
-//! Tests of strategic merge patch: what a real API server answered, tables of directives, bad patches, properties.
+//! Tests of strategic merge patch: recordings of kube-apiserver, directives, invalid patches and properties.
 use super::apply;
 use crate::schema::structure::message;
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ fn patched(old: &Value, patch: &Value) -> Value {
     apply(message("api.apps.v1.Deployment").expect("known"), old, patch).expect("it applies")
 }
 
-/// The four patches recorded of kube-apiserver, one after the other on one deployment.
+/// Four patches recorded from kube-apiserver, applied in order to one Deployment.
 #[test]
 fn as_recorded() {
     let mut live = deployment(json!({"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}]}]}));
@@ -37,7 +37,7 @@ fn as_recorded() {
     assert_eq!(live["spec"]["strategy"], json!({"type": "Recreate"}));
 }
 
-/// `kubectl apply` writes a null beside `$retainKeys` for each member that its former document had.
+/// Next to `$retainKeys`, `kubectl apply` sends a null for each field that it removed.
 #[test]
 fn a_null_beside_retain_keys_is_a_deletion() {
     let live = json!({"spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%"}}}});
@@ -53,7 +53,7 @@ fn directives() {
         "volumes": [{"name": "v", "emptyDir": {}}], "nodeSelector": {"k": "v"}}),
     );
     let table = [
-        // A list without a merge key is replaced, a key with null goes.
+        // A list without a merge key is replaced, and null deletes a field.
         (
             json!({"containers": [{"name": "a", "command": ["y", "z"], "env": null}]}),
             "/containers/0",
@@ -63,7 +63,7 @@ fn directives() {
         (json!({"nodeSelector": {"$patch": "replace", "q": "r"}}), "/nodeSelector", json!({"q": "r"})),
         (json!({"nodeSelector": {"$patch": "delete"}}), "/nodeSelector", json!({})),
         (json!({"nodeSelector": {"k": null, "new": "x"}}), "/nodeSelector", json!({"new": "x"})),
-        // Another source takes the place of the old one.
+        // A new volume source replaces the old one.
         (
             json!({"volumes": [{"name": "v", "$retainKeys": ["name", "hostPath"], "hostPath": {"path": "/"}}]}),
             "/volumes",
@@ -114,7 +114,7 @@ fn order_of_the_live_list_is_kept_for_what_the_patch_does_not_name() {
     assert_eq!(names, ["1", "3", "4", "2"]);
 }
 
-/// Not a benchmark, but quadratic work would show: each item once searched the whole list, several times.
+/// The lists are long enough that searching them once per item would be noticeably slow.
 #[test]
 fn long_lists_are_merged_in_order() {
     let list = |numbers: &mut dyn Iterator<Item = u32>| -> Value {

@@ -1,14 +1,19 @@
-//! `allOf`, `anyOf`, `oneOf` and `not`, in the words of Kubernetes' OpenAPI validator, which names no field of what they refuse as a whole.
-use super::node::{Limits, Node};
+//! Validates `allOf`, `anyOf`, `oneOf` and `not`, with the messages of Kubernetes' OpenAPI validator.
+use super::node::{Constraints, SchemaNode};
 use crate::validation::errors::FieldErrors;
 
-/// Where Kubernetes says that what has no place of its own is wrong.
-const NOWHERE: &str = "<nil>";
+/// The field path that Kubernetes reports for these errors.
+const NO_FIELD: &str = "<nil>";
 
-/// `tried`: what is wrong with the value by another schema.
-pub(super) fn combined(limits: &Limits, tried: &dyn Fn(&Node) -> FieldErrors, path: &str, problems: &mut FieldErrors) {
+/// `tried` validates the value against a subschema.
+pub(super) fn check_subschemas(
+    limits: &Constraints,
+    tried: &dyn Fn(&SchemaNode) -> FieldErrors,
+    path: &str,
+    problems: &mut FieldErrors,
+) {
     let whole = |problems: &mut FieldErrors, why: &str, best: Option<FieldErrors>| {
-        problems.invalid_text(NOWHERE, "", &format!("{path:?} {why}"));
+        problems.invalid_text(NO_FIELD, "", &format!("{path:?} {why}"));
         problems.causes.extend(best.into_iter().flat_map(|best| best.causes));
     };
     if !limits.any_of.is_empty() {
@@ -34,15 +39,15 @@ pub(super) fn combined(limits: &Limits, tried: &dyn Fn(&Node) -> FieldErrors, pa
         if valid < tries.len() {
             let none = if valid == 0 { ". None validated" } else { "" };
             problems.causes.extend(tries.into_iter().flat_map(|inner| inner.causes));
-            problems.invalid_text(NOWHERE, "", &format!("{path:?} must validate all the schemas (allOf){none}"));
+            problems.invalid_text(NO_FIELD, "", &format!("{path:?} must validate all the schemas (allOf){none}"));
         }
     }
     if limits.not.as_deref().is_some_and(|node| tried(node).causes.is_empty()) {
-        problems.invalid_text(NOWHERE, "", &format!("{path:?} must not validate the schema (not)"));
+        problems.invalid_text(NO_FIELD, "", &format!("{path:?} must not validate the schema (not)"));
     }
 }
 
-/// The attempt that came nearest.
+/// Returns the alternative with the fewest errors.
 fn best(tries: Vec<FieldErrors>) -> Option<FieldErrors> {
     tries.into_iter().min_by_key(|inner| inner.causes.len())
 }

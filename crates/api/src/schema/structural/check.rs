@@ -1,48 +1,48 @@
-//! Whether an object is what a structural schema allows, in the words of Kubernetes' OpenAPI validator. It changes nothing.
-use super::all_of::combined;
+//! Validates an object against a structural schema, with the messages of Kubernetes' OpenAPI validator.
+use super::all_of::check_subschemas;
 use super::format;
-use super::node::{Additional, Limits, Node, Unique};
+use super::node::{AdditionalProperties, Constraints, SchemaNode, Unique};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// More problems than this are not told.
-const PROBLEMS_MAX: usize = 100;
+/// Validation stops after this many errors.
+const ERRORS_MAX: usize = 100;
 
-pub(super) fn root(node: &Node, value: &Value, old: Option<&Value>, problems: &mut FieldErrors) {
-    any(node, value, old, "", problems);
+pub(super) fn root(node: &SchemaNode, value: &Value, old: Option<&Value>, problems: &mut FieldErrors) {
+    check_value(node, value, old, "", problems);
 }
 
-/// One place of an object, called `path`.
-pub(super) fn place(node: &Node, value: &Value, path: &str, problems: &mut FieldErrors) {
-    any(node, value, None, path, problems);
+/// Validates the single value at `path`.
+pub(super) fn at_path(node: &SchemaNode, value: &Value, path: &str, problems: &mut FieldErrors) {
+    check_value(node, value, None, path, problems);
 }
 
-fn any(node: &Node, value: &Value, old: Option<&Value>, path: &str, problems: &mut FieldErrors) {
-    if problems.causes.len() >= PROBLEMS_MAX || old == Some(value) {
+fn check_value(node: &SchemaNode, value: &Value, old: Option<&Value>, path: &str, problems: &mut FieldErrors) {
+    if problems.causes.len() >= ERRORS_MAX || old == Some(value) {
         return;
     }
     if value.is_null() && (node.nullable || node.kind.is_empty() && !node.int_or_string) {
         return;
     }
-    if !fits(node, value) {
-        return type_problem(node, value, path, problems);
+    if !has_type(node, value) {
+        return report_wrong_type(node, value, path, problems);
     }
-    values(&node.limits, value, path, problems);
+    check_constraints(&node.limits, value, path, problems);
     match value {
         Value::Object(members) => {
             for name in node.limits.required.iter().filter(|name| !members.contains_key(&***name)) {
                 problems.required(below(path, name), "");
             }
-            // A map that has one owner is another whenever it differs.
+            // Any change to an atomic map makes all its fields count as changed.
             let old = old.filter(|_| !node.atomic);
             for (name, member) in members {
                 let inner = match (node.properties.get(name.as_str()), &node.additional) {
                     (Some(inner), _) => inner,
-                    (None, Additional::Of(inner)) => inner,
+                    (None, AdditionalProperties::Of(inner)) => inner,
                     _ => continue,
                 };
-                any(inner, member, old.and_then(|old| old.get(name)), &below(path, name), problems);
+                check_value(inner, member, old.and_then(|old| old.get(name)), &below(path, name), problems);
             }
         }
         Value::Array(items) => {
@@ -51,22 +51,22 @@ fn any(node: &Node, value: &Value, old: Option<&Value>, path: &str, problems: &m
                 let before = by_key(node, old);
                 for (at, item) in items.iter().enumerate() {
                     let old = identity(&node.unique, item).and_then(|key| before.get(&key.to_string()).copied());
-                    any(inner, item, old, &format!("{path}[{at}]"), problems);
+                    check_value(inner, item, old, &format!("{path}[{at}]"), problems);
                 }
             }
         }
         _ => {}
     }
-    let tried = |node: &Node| {
+    let tried = |node: &SchemaNode| {
         let mut inner = FieldErrors::default();
-        any(node, value, old, path, &mut inner);
+        check_value(node, value, old, path, &mut inner);
         inner
     };
-    combined(&node.limits, &tried, path, problems);
+    check_subschemas(&node.limits, &tried, path, problems);
 }
 
-/// Items of a list as it was, by their keys: those of other lists cannot be told apart.
-fn by_key<'v>(node: &Node, old: Option<&'v Value>) -> BTreeMap<String, &'v Value> {
+/// Indexes the old items of a keyed list. Items of other lists cannot be matched with old ones.
+fn by_key<'v>(node: &SchemaNode, old: Option<&'v Value>) -> BTreeMap<String, &'v Value> {
     if !matches!(node.unique, Unique::Keys(_)) {
         return BTreeMap::new();
     }
@@ -78,31 +78,31 @@ fn below(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
-fn fits(node: &Node, value: &Value) -> bool {
+fn has_type(node: &SchemaNode, value: &Value) -> bool {
     if node.int_or_string {
-        return value.is_string() || whole(value);
+        return value.is_string() || is_integer(value);
     }
     match &*node.kind {
         "object" => value.is_object(),
         "array" => value.is_array(),
         "string" => value.is_string(),
         "boolean" => value.is_boolean(),
-        "integer" => whole(value),
+        "integer" => is_integer(value),
         "number" => value.is_number(),
         _ => true,
     }
 }
 
-fn whole(value: &Value) -> bool {
+fn is_integer(value: &Value) -> bool {
     value.is_i64() || value.is_u64() || value.as_f64().is_some_and(|number| number.fract() == 0.0)
 }
 
-fn type_problem(node: &Node, value: &Value, path: &str, problems: &mut FieldErrors) {
+fn report_wrong_type(node: &SchemaNode, value: &Value, path: &str, problems: &mut FieldErrors) {
     let wanted = if node.int_or_string { "integer,string" } else { &*node.kind };
     let found = match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
-        Value::Number(_) if whole(value) => "integer",
+        Value::Number(_) if is_integer(value) => "integer",
         Value::Number(_) => "number",
         Value::String(_) => "string",
         Value::Array(_) => "array",
@@ -112,29 +112,29 @@ fn type_problem(node: &Node, value: &Value, path: &str, problems: &mut FieldErro
     problems.wrong_type(path, found, &why);
 }
 
-fn values(limits: &Limits, value: &Value, path: &str, problems: &mut FieldErrors) {
+fn check_constraints(limits: &Constraints, value: &Value, path: &str, problems: &mut FieldErrors) {
     if !limits.one_of_values.is_empty() && !limits.one_of_values.iter().any(|known| same(known, value)) {
         let known: Vec<String> = limits.one_of_values.iter().map(plain).collect();
         problems.unknown_word(path, value, &known.iter().map(String::as_str).collect::<Vec<_>>());
     }
     match value {
-        Value::Number(_) => numbers(limits, value, path, problems),
-        Value::String(text) => texts(limits, text, path, problems),
-        Value::Array(items) => counts(items.len() as u64, limits.items, "items", value, path, problems),
-        Value::Object(members) => counts(members.len() as u64, limits.members, "properties", value, path, problems),
+        Value::Number(_) => check_number(limits, value, path, problems),
+        Value::String(text) => check_string(limits, text, path, problems),
+        Value::Array(items) => check_size(items.len() as u64, limits.items, "items", value, path, problems),
+        Value::Object(members) => check_size(members.len() as u64, limits.members, "properties", value, path, problems),
         _ => {}
     }
 }
 
-/// 1 and 1.0 are one number.
+/// Compares values, treating 1 and 1.0 as equal.
 fn same(a: &Value, b: &Value) -> bool {
     a == b || (a.is_number() && b.is_number() && a.as_f64() == b.as_f64())
 }
 
-fn numbers(limits: &Limits, value: &Value, path: &str, problems: &mut FieldErrors) {
+fn check_number(limits: &Constraints, value: &Value, path: &str, problems: &mut FieldErrors) {
     let Some(number) = value.as_f64() else { return };
     let mut wrong = |why: String| problems.invalid(path, value, &format!("{path} in body {why}"));
-    // Bounds of whole numbers are told as whole numbers.
+    // For an integer value, print the bounds as integers.
     let float = |bound: f64| if value.is_f64() { float(bound) } else { format!("{:.0}", bound.trunc()) };
     match limits.minimum {
         Some((least, true)) if number <= least => wrong(format!("should be greater than {}", float(least))),
@@ -153,7 +153,7 @@ fn numbers(limits: &Limits, value: &Value, path: &str, problems: &mut FieldError
     }
 }
 
-/// As Go prints it: `1e+06` from a million on.
+/// Formats a float as Go does, with an exponent from `1e+06`.
 fn float(number: f64) -> String {
     let size = number.abs();
     if size == 0.0 || (1e-4..1e6).contains(&size) {
@@ -165,7 +165,7 @@ fn float(number: f64) -> String {
     format!("{digits}e{sign}{power:0>2}")
 }
 
-fn texts(limits: &Limits, text: &str, path: &str, problems: &mut FieldErrors) {
+fn check_string(limits: &Constraints, text: &str, path: &str, problems: &mut FieldErrors) {
     let mut wrong = |why: String| problems.invalid_text(path, text, &format!("{path} in body {why}"));
     let length = text.chars().count() as u64;
     if let Some(least) = limits.length.0.filter(|least| length < *least) {
@@ -174,7 +174,7 @@ fn texts(limits: &Limits, text: &str, path: &str, problems: &mut FieldErrors) {
     if let Some((pattern, _)) = limits.pattern.as_ref().filter(|(_, pattern)| !pattern.is_match(text)) {
         wrong(format!("should match '{pattern}'"));
     }
-    if !format::fits(&limits.format, text) {
+    if !format::matches_format(&limits.format, text) {
         wrong(format!("must be of type {}: {text:?}", limits.format));
     }
     if let Some(most) = limits.length.1.filter(|most| length > *most) {
@@ -182,7 +182,7 @@ fn texts(limits: &Limits, text: &str, path: &str, problems: &mut FieldErrors) {
     }
 }
 
-fn counts(
+fn check_size(
     count: u64,
     bounds: (Option<u64>, Option<u64>),
     what: &str,
@@ -202,7 +202,7 @@ fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// What tells an item of a list from the others.
+/// Returns the key that must be unique among the items of the list.
 fn identity(unique: &Unique, item: &Value) -> Option<Value> {
     match unique {
         Unique::No => None,
@@ -213,7 +213,7 @@ fn identity(unique: &Unique, item: &Value) -> Option<Value> {
     }
 }
 
-fn unique(node: &Node, items: &[Value], path: &str, problems: &mut FieldErrors) {
+fn unique(node: &SchemaNode, items: &[Value], path: &str, problems: &mut FieldErrors) {
     let mut seen = std::collections::BTreeSet::new();
     for (at, item) in items.iter().enumerate() {
         let Some(identity) = identity(&node.unique, item) else { return };

@@ -1,18 +1,18 @@
-//! The defaults of a structural schema, written where an object says nothing. Applying them twice is applying them once.
-use super::node::{Additional, Node};
+//! Applies the defaults of a structural schema to unset fields. This is idempotent.
+use super::node::{AdditionalProperties, SchemaNode};
 use serde_json::Value;
 
-pub(super) fn root(node: &Node, value: &mut Value) {
-    any(node, value);
+pub(super) fn root(node: &SchemaNode, value: &mut Value) {
+    apply_defaults(node, value);
 }
 
-fn any(node: &Node, value: &mut Value) {
+fn apply_defaults(node: &SchemaNode, value: &mut Value) {
     match value {
         Value::Object(members) => {
             for (name, inner) in &node.properties {
                 let missing = match members.get(&**name) {
                     None => true,
-                    // A null that may not be one is the same as nothing, where something else is known to stand there.
+                    // Null counts as unset, unless the field is nullable.
                     Some(Value::Null) => !inner.nullable,
                     Some(_) => false,
                 };
@@ -20,17 +20,17 @@ fn any(node: &Node, value: &mut Value) {
                     members.insert(name.to_string(), default.clone());
                 }
                 if let Some(member) = members.get_mut(&**name) {
-                    any(inner, member);
+                    apply_defaults(inner, member);
                 }
             }
-            if let Additional::Of(inner) = &node.additional {
+            if let AdditionalProperties::Of(inner) = &node.additional {
                 let others = members.iter_mut().filter(|(name, _)| !node.properties.contains_key(name.as_str()));
-                others.for_each(|(_, member)| any(inner, member));
+                others.for_each(|(_, member)| apply_defaults(inner, member));
             }
         }
         Value::Array(items) => {
             if let Some(inner) = &node.items {
-                items.iter_mut().for_each(|item| any(inner, item));
+                items.iter_mut().for_each(|item| apply_defaults(inner, item));
             }
         }
         _ => {}

@@ -1,14 +1,14 @@
-//! Objects within an object (`x-kubernetes-embedded-resource`). It finds them, and judges nothing.
-use super::node::{Additional, Node};
+//! Finds the embedded resources (`x-kubernetes-embedded-resource`) in an object.
+use super::node::{AdditionalProperties, SchemaNode};
 use serde_json::Value;
 
-pub(super) fn find<'v>(node: &Node, value: &'v Value, path: &str, found: &mut Vec<(String, &'v Value)>) {
+pub(super) fn find<'v>(node: &SchemaNode, value: &'v Value, path: &str, found: &mut Vec<(String, &'v Value)>) {
     match value {
         Value::Object(members) => {
             for (name, member) in members {
                 let inner = match (node.properties.get(name.as_str()), &node.additional) {
                     (Some(inner), _) => inner,
-                    (None, Additional::Of(inner)) => inner,
+                    (None, AdditionalProperties::Of(inner)) => inner,
                     _ => continue,
                 };
                 let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
@@ -25,7 +25,7 @@ pub(super) fn find<'v>(node: &Node, value: &'v Value, path: &str, found: &mut Ve
     }
 }
 
-fn one<'v>(node: &Node, value: &'v Value, path: String, found: &mut Vec<(String, &'v Value)>) {
+fn one<'v>(node: &SchemaNode, value: &'v Value, path: String, found: &mut Vec<(String, &'v Value)>) {
     if node.embedded && value.is_object() {
         found.push((path.clone(), value));
     }

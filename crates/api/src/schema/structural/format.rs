@@ -1,9 +1,10 @@
-//! Formats of texts, as far as Kubernetes checks them (kube-openapi's strfmt); those it does not know it ignores, and so do we.
+//! Checks the string formats that Kubernetes supports (kube-openapi's strfmt). Unknown formats are ignored, as in
+//! Kubernetes.
 use regex::Regex;
 use std::sync::LazyLock;
 
 /// Whether `text` is of `format`.
-pub(super) fn fits(format: &str, text: &str) -> bool {
+pub(super) fn matches_format(format: &str, text: &str) -> bool {
     match format {
         "date-time" | "datetime" => date_time(text),
         "date" => text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok(),
@@ -34,7 +35,7 @@ pub(super) fn fits(format: &str, text: &str) -> bool {
     }
 }
 
-/// A pattern of this file; one that cannot be read matches nothing, and the test below reads them all.
+/// Declares lazily compiled patterns. An invalid pattern matches nothing, which the test below would detect.
 macro_rules! patterns {
     ($($name:ident = $text:expr;)*) => {
         $(static $name: LazyLock<Regex> = LazyLock::new(|| Regex::new($text).unwrap_or_else(|_| never()));)*
@@ -55,8 +56,8 @@ patterns! {
 }
 
 fn never() -> Regex {
-    // An empty set of characters: it is always a pattern.
-    Regex::new(r"[^\s\S]").unwrap_or_else(|_| unreachable!("a constant"))
+    // The empty character class is always valid.
+    Regex::new(r"[^\s\S]").unwrap_or_else(|_| unreachable!("the empty class compiles"))
 }
 
 fn date_time(text: &str) -> bool {
@@ -77,7 +78,7 @@ fn cidr(text: &str) -> bool {
     !bits.starts_with('+') && bits.parse::<u8>().is_ok_and(|bits| bits <= most)
 }
 
-/// The version of a UUID, and whether its variant must be RFC 9562's.
+/// Checks the version of a UUID and, if `variant` is set, that it has the variant of RFC 9562.
 fn version(text: &str, version: &str, variant: bool) -> bool {
     let plain = text.replace('-', "");
     let of = |at: usize| plain.get(at..=at).unwrap_or_default();
@@ -140,7 +141,7 @@ fn isbn13(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::fits;
+    use super::matches_format;
 
     #[test]
     fn formats_know_their_own() {
@@ -170,9 +171,9 @@ mod tests {
             ("k8s-long-name", "a.b", "a_b"),
             ("bsonobjectid", "507f1f77bcf86cd799439011", "507f"),
         ] {
-            assert!(fits(format, good), "{format} {good}");
-            assert!(!fits(format, bad), "{format} {bad}");
+            assert!(matches_format(format, good), "{format} {good}");
+            assert!(!matches_format(format, bad), "{format} {bad}");
         }
-        assert!(fits("password", "anything") && fits("nobody-knows-it", "x"));
+        assert!(matches_format("password", "anything") && matches_format("nobody-knows-it", "x"));
     }
 }

@@ -1,32 +1,32 @@
-//! Whether `openAPIV3Schema` is a schema that a custom kind may have: structural (KEP-1979), within what Kubernetes takes of OpenAPI v3,
-//! with defaults that hold. It sees no object, and tells everything in Kubernetes' words.
+//! Validates a CRD's `openAPIV3Schema`: it must be structural (KEP-1979), use only the supported parts of OpenAPI v3,
+//! and have valid defaults. The messages are Kubernetes'.
 mod complete;
 mod defaults;
 mod nested;
 mod openapi;
 mod root;
 
-use super::node::{self, Node};
+use super::node::{self, SchemaNode};
 use crate::validation::errors::FieldErrors;
-use nested::Level;
+use nested::SchemaPosition;
 use serde_json::Value;
 
-/// Tells what is wrong with `schema`, which stands at `path`. `status`: its version has the status subresource.
+/// Validates the schema at `path`. `status` says whether its version has the status subresource.
 ///
-/// Rules in CEL (`x-kubernetes-validations`) are kept and not judged: whoever brings them is warned. Their door is in `openapi`.
+/// CEL rules (`x-kubernetes-validations`) are stored but not checked; the client gets a warning.
 pub fn lint(schema: &Value, status: bool, path: &str, problems: &mut FieldErrors) {
     let before = problems.causes.len();
     root::check(schema, status, path, problems);
     let mut structural = FieldErrors::default();
-    invariants(schema, Level::Root, path, &mut structural);
+    invariants(schema, SchemaPosition::Root, path, &mut structural);
     complete::check(schema, path, &mut structural);
     structural.causes.sort_by(|a, b| (&a.field, &a.message).cmp(&(&b.field, &b.message)));
     structural.causes.dedup();
     let sound = structural.causes.is_empty();
     problems.causes.append(&mut structural.causes);
-    // What the schema cannot be read for (a pattern too large, too deep a nesting) is told last, and only if nothing else is.
+    // Parse errors (a pattern too large, nesting too deep) are reported only if there are no other errors.
     let mut unreadable = FieldErrors::default();
-    let read: Node = node::read(schema, path, &mut unreadable);
+    let read: SchemaNode = node::read(schema, path, &mut unreadable);
     if sound && unreadable.causes.is_empty() {
         defaults::check(&read, path, problems);
     }
@@ -36,29 +36,29 @@ pub fn lint(schema: &Value, status: bool, path: &str, problems: &mut FieldErrors
     }
 }
 
-/// What holds of every schema that is not below `allOf` and its like.
-fn invariants(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
+/// Checks the rules for every schema outside `allOf`, `anyOf`, `oneOf` and `not`.
+fn invariants(schema: &Value, level: SchemaPosition, path: &str, problems: &mut FieldErrors) {
     let kind = text(schema, "type");
     if kind == "array" && schema["items"].is_null() {
         problems.required(format!("{path}.items"), "must be specified");
     }
     if schema["items"].is_object() {
-        invariants(&schema["items"], Level::Item, &format!("{path}.items"), problems);
+        invariants(&schema["items"], SchemaPosition::Item, &format!("{path}.items"), problems);
     }
     for (name, inner) in members(schema, "properties") {
-        invariants(inner, Level::Field, &format!("{path}.properties[{name}]"), problems);
+        invariants(inner, SchemaPosition::Field, &format!("{path}.properties[{name}]"), problems);
     }
     let additional = &schema["additionalProperties"];
-    if !additional.is_null() && level == Level::Root {
+    if !additional.is_null() && level == SchemaPosition::Root {
         problems.forbidden(format!("{path}.additionalProperties"), "must not be used at the root");
     }
     if additional.is_object() {
-        invariants(additional, Level::Field, &format!("{path}.additionalProperties"), problems);
+        invariants(additional, SchemaPosition::Field, &format!("{path}.additionalProperties"), problems);
     }
     extensions(schema, path, problems);
     nested::values(schema, path, problems);
-    kinds(schema, level, path, problems);
-    meta(schema, level, path, problems);
+    check_type(schema, level, path, problems);
+    check_object_fields(schema, level, path, problems);
 }
 
 fn extensions(schema: &Value, path: &str, problems: &mut FieldErrors) {
@@ -73,8 +73,8 @@ fn extensions(schema: &Value, path: &str, problems: &mut FieldErrors) {
     }
 }
 
-/// Which types must be there.
-fn kinds(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
+/// Checks `type`.
+fn check_type(schema: &Value, level: SchemaPosition, path: &str, problems: &mut FieldErrors) {
     let (kind, embedded) = (text(schema, "type"), flag(schema, "x-kubernetes-embedded-resource"));
     let preserves = flag(schema, "x-kubernetes-preserve-unknown-fields");
     let at = format!("{path}.type");
@@ -91,7 +91,7 @@ fn kinds(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
         let why = "must not be used if x-kubernetes-embedded-resource is set";
         problems.forbidden(format!("{path}.additionalProperties"), why);
     }
-    if level == Level::Root && !kind.is_empty() && kind != "object" {
+    if level == SchemaPosition::Root && !kind.is_empty() && kind != "object" {
         problems.invalid_text(at, kind, "must be object at the root");
     }
     if embedded && !preserves && members(schema, "properties").next().is_none() {
@@ -101,9 +101,9 @@ fn kinds(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
     }
 }
 
-/// What may be said of `apiVersion`, `kind` and `metadata` where an object stands.
-fn meta(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
-    if level != Level::Root && !flag(schema, "x-kubernetes-embedded-resource") {
+/// Checks the schemas of `apiVersion`, `kind` and `metadata`, at the root and in embedded resources.
+fn check_object_fields(schema: &Value, level: SchemaPosition, path: &str, problems: &mut FieldErrors) {
+    if level != SchemaPosition::Root && !flag(schema, "x-kubernetes-embedded-resource") {
         return;
     }
     for (member, want) in [("kind", "string"), ("apiVersion", "string"), ("metadata", "object")] {
@@ -114,8 +114,8 @@ fn meta(schema: &Value, level: Level, path: &str, problems: &mut FieldErrors) {
             problems.invalid_text(at, kind, &format!("must be {want}"));
         }
     }
-    let Some(metadata) = schema["properties"].get("metadata").filter(|_| level == Level::Root) else { return };
-    // `default` is told of elsewhere, and what limits values is not structure.
+    let Some(metadata) = schema["properties"].get("metadata").filter(|_| level == SchemaPosition::Root) else { return };
+    // `default` is checked elsewhere, and value constraints are allowed.
     let mut rest = metadata.as_object().cloned().unwrap_or_default();
     if members(metadata, "properties").all(|(name, _)| matches!(name, "name" | "generateName")) {
         rest.remove("properties");

@@ -1,4 +1,4 @@
-//! One place of a structural schema, read from JSON. It never sees an object.
+//! Parses a structural schema from JSON into a tree of nodes.
 pub mod pattern;
 
 use crate::validation::errors::FieldErrors;
@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 /// Deeper schemas are cut off here; Kubernetes' own limit comes from the size of a request.
 const DEPTH_MAX: usize = 64;
 
-/// What may stand at one place of an object.
+/// The schema of one value.
 #[derive(Clone, Debug, Default)]
-pub struct Node {
+pub struct SchemaNode {
     /// `object`, `array`, `string`, `integer`, `number`, `boolean`; empty: any.
     pub kind: Box<str>,
     pub nullable: bool,
@@ -23,24 +23,22 @@ pub struct Node {
     pub embedded: bool,
     /// `x-kubernetes-int-or-string`
     pub int_or_string: bool,
-    pub properties: BTreeMap<Box<str>, Node>,
-    pub additional: Additional,
-    pub items: Option<Box<Node>>,
+    pub properties: BTreeMap<Box<str>, SchemaNode>,
+    pub additional: AdditionalProperties,
+    pub items: Option<Box<SchemaNode>>,
     pub default: Option<Value>,
-    pub limits: Limits,
+    pub limits: Constraints,
     /// `x-kubernetes-list-type: set`, or `map` with its keys.
     pub unique: Unique,
-    /// Whether a default stands here or below.
-    pub fills: bool,
 }
 
-/// Members that `properties` does not name.
+/// `additionalProperties`: the fields not listed in `properties`.
 #[derive(Clone, Debug, Default)]
-pub enum Additional {
+pub enum AdditionalProperties {
     #[default]
     None,
     Any,
-    Of(Box<Node>),
+    Of(Box<SchemaNode>),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -51,9 +49,9 @@ pub enum Unique {
     Keys(Vec<Box<str>>),
 }
 
-/// What a value must be beside its type.
+/// The constraints on a value, other than its type.
 #[derive(Clone, Debug, Default)]
-pub struct Limits {
+pub struct Constraints {
     pub required: Vec<Box<str>>,
     pub one_of_values: Vec<Value>,
     pub minimum: Option<(f64, bool)>,
@@ -64,20 +62,20 @@ pub struct Limits {
     pub members: (Option<u64>, Option<u64>),
     pub pattern: Option<(Box<str>, Regex)>,
     pub format: Box<str>,
-    pub all_of: Vec<Node>,
-    pub any_of: Vec<Node>,
-    pub one_of: Vec<Node>,
-    pub not: Option<Box<Node>>,
+    pub all_of: Vec<SchemaNode>,
+    pub any_of: Vec<SchemaNode>,
+    pub one_of: Vec<SchemaNode>,
+    pub not: Option<Box<SchemaNode>>,
 }
 
-/// Reads a schema; `path` is where it stands in its definition. Only what cannot be read is told: the rest is `lint`'s.
+/// Parses the schema at `path` of a CRD. Only parse errors are reported; `lint` checks the rest.
 #[must_use]
-pub fn read(source: &Value, path: &str, problems: &mut FieldErrors) -> Node {
-    place(source, path, problems, 0)
+pub fn read(source: &Value, path: &str, problems: &mut FieldErrors) -> SchemaNode {
+    parse_node(source, path, problems, 0)
 }
 
-fn place(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -> Node {
-    let mut node = Node::default();
+fn parse_node(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -> SchemaNode {
+    let mut node = SchemaNode::default();
     if depth > DEPTH_MAX {
         problems.forbidden(path, &format!("schemas may be nested {DEPTH_MAX} deep"));
         return node;
@@ -91,19 +89,19 @@ fn place(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -
     node.int_or_string = flag("x-kubernetes-int-or-string");
     node.default = source.get("default").filter(|default| !default.is_null()).cloned();
     for (name, inner) in source["properties"].as_object().into_iter().flatten() {
-        let inner = place(inner, &format!("{path}.properties[{name}]"), problems, depth + 1);
+        let inner = parse_node(inner, &format!("{path}.properties[{name}]"), problems, depth + 1);
         node.properties.insert(name.as_str().into(), inner);
     }
     node.additional = match &source["additionalProperties"] {
-        Value::Bool(true) => Additional::Any,
+        Value::Bool(true) => AdditionalProperties::Any,
         inner @ Value::Object(_) => {
             let path = format!("{path}.additionalProperties");
-            Additional::Of(Box::new(place(inner, &path, problems, depth + 1)))
+            AdditionalProperties::Of(Box::new(parse_node(inner, &path, problems, depth + 1)))
         }
-        _ => Additional::None,
+        _ => AdditionalProperties::None,
     };
     if source["items"].is_object() {
-        let inner = place(&source["items"], &format!("{path}.items"), problems, depth + 1);
+        let inner = parse_node(&source["items"], &format!("{path}.items"), problems, depth + 1);
         node.items = Some(Box::new(inner));
     }
     node.unique = match source["x-kubernetes-list-type"].as_str() {
@@ -112,9 +110,6 @@ fn place(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -
         _ => Unique::No,
     };
     node.limits = limits(source, path, problems, depth);
-    let more = if let Additional::Of(inner) = &node.additional { Some(&**inner) } else { None };
-    let mut below = node.properties.values().chain(node.items.as_deref()).chain(more);
-    node.fills = node.default.is_some() || below.any(|inner| inner.fills);
     node
 }
 
@@ -122,7 +117,7 @@ fn words(value: &Value) -> Vec<Box<str>> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
 }
 
-fn limits(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -> Limits {
+fn limits(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -> Constraints {
     let bound = |name: &str, exclusive: &str| {
         source[name].as_f64().map(|bound| (bound, source[exclusive].as_bool().unwrap_or(false)))
     };
@@ -137,14 +132,14 @@ fn limits(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) 
             }
         }
     });
-    let mut several = |name: &str| -> Vec<Node> {
+    let mut several = |name: &str| -> Vec<SchemaNode> {
         let list = source[name].as_array().into_iter().flatten().enumerate();
-        list.map(|(at, inner)| place(inner, &format!("{path}.{name}[{at}]"), problems, depth + 1)).collect()
+        list.map(|(at, inner)| parse_node(inner, &format!("{path}.{name}[{at}]"), problems, depth + 1)).collect()
     };
     let (all_of, any_of, one_of) = (several("allOf"), several("anyOf"), several("oneOf"));
     let not = source["not"].is_object();
-    let not = not.then(|| Box::new(place(&source["not"], &format!("{path}.not"), problems, depth + 1)));
-    Limits {
+    let not = not.then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), problems, depth + 1)));
+    Constraints {
         required: words(&source["required"]),
         one_of_values: source["enum"].as_array().cloned().unwrap_or_default(),
         minimum: bound("minimum", "exclusiveMinimum"),

@@ -1,24 +1,24 @@
-//! What a structural schema does not know is taken out of an object and named. It fills nothing in.
-use super::node::{Additional, Node};
+//! Removes the fields that a structural schema does not declare, and reports their paths.
+use super::node::{AdditionalProperties, SchemaNode};
 use crate::schema::fields;
 use crate::schema::structure::{OBJECT_META, message};
 use serde_json::Value;
 
-/// The members that every object and every embedded one has, whatever the schema says.
-const KEPT: [&str; 3] = ["apiVersion", "kind", "metadata"];
+/// Fields that are kept in every object and embedded resource, regardless of the schema.
+const OBJECT_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
-pub(super) fn root(node: &Node, value: &mut Value, gone: &mut Vec<String>) {
-    object(node, value, true, "", gone);
+pub(super) fn root(node: &SchemaNode, value: &mut Value, pruned: &mut Vec<String>) {
+    object(node, value, true, "", pruned);
 }
 
-/// Whole numbers that were written as `3.0` are written as `3`: typed clients read no other.
-pub(super) fn whole_numbers(value: &mut Value) {
+/// Rewrites `3.0` as `3`, because typed clients cannot decode it as an integer.
+pub(super) fn normalize_numbers(value: &mut Value) {
     match value {
-        Value::Object(members) => members.values_mut().for_each(whole_numbers),
-        Value::Array(items) => items.iter_mut().for_each(whole_numbers),
+        Value::Object(members) => members.values_mut().for_each(normalize_numbers),
+        Value::Array(items) => items.iter_mut().for_each(normalize_numbers),
         Value::Number(number) if number.is_f64() => {
             let plain = number.as_f64().filter(|number| number.fract() == 0.0);
-            // One that does not fit stays as it is.
+            // A number outside the range of i64 is left unchanged.
             if let Some(whole) = plain.and_then(|number| format!("{number:.0}").parse::<i64>().ok()) {
                 *value = whole.into();
             }
@@ -27,58 +27,58 @@ pub(super) fn whole_numbers(value: &mut Value) {
     }
 }
 
-/// One place of an object.
-pub(super) fn place(node: &Node, value: &mut Value, gone: &mut Vec<String>) {
-    any(node, value, "", gone);
+/// Prunes a single value that is not the root.
+pub(super) fn nested(node: &SchemaNode, value: &mut Value, pruned: &mut Vec<String>) {
+    prune_value(node, value, "", pruned);
 }
 
-fn any(node: &Node, value: &mut Value, path: &str, gone: &mut Vec<String>) {
+fn prune_value(node: &SchemaNode, value: &mut Value, path: &str, pruned: &mut Vec<String>) {
     match value {
         Value::Object(members) => {
             if let Some(meta) = members.get_mut("metadata").filter(|meta| node.embedded && meta.is_object()) {
-                metadata(meta, path, gone);
+                metadata(meta, path, pruned);
             }
-            object(node, value, node.embedded, path, gone);
+            object(node, value, node.embedded, path, pruned);
         }
         Value::Array(items) => {
             let Some(inner) = &node.items else { return };
             for (at, item) in items.iter_mut().enumerate() {
-                any(inner, item, &format!("{path}[{at}]"), gone);
+                prune_value(inner, item, &format!("{path}[{at}]"), pruned);
             }
         }
         _ => {}
     }
 }
 
-fn object(node: &Node, value: &mut Value, whole: bool, path: &str, gone: &mut Vec<String>) {
+fn object(node: &SchemaNode, value: &mut Value, whole: bool, path: &str, pruned: &mut Vec<String>) {
     let Value::Object(members) = value else { return };
     let names: Vec<String> = members.keys().cloned().collect();
     for name in names {
-        if whole && KEPT.contains(&name.as_str()) {
+        if whole && OBJECT_FIELDS.contains(&name.as_str()) {
             continue;
         }
         let here = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
         let Some(member) = members.get_mut(&name) else { continue };
         match (node.properties.get(name.as_str()), &node.additional) {
-            (Some(inner), _) => any(inner, member, &here, gone),
-            (None, Additional::Of(inner)) => any(inner, member, &here, gone),
-            (None, Additional::Any) => {}
-            (None, Additional::None) if node.preserve => {}
-            (None, Additional::None) => {
+            (Some(inner), _) => prune_value(inner, member, &here, pruned),
+            (None, AdditionalProperties::Of(inner)) => prune_value(inner, member, &here, pruned),
+            (None, AdditionalProperties::Any) => {}
+            (None, AdditionalProperties::None) if node.preserve => {}
+            (None, AdditionalProperties::None) => {
                 members.remove(&name);
-                gone.push(here);
+                pruned.push(here);
             }
         }
     }
 }
 
-/// What no metadata has. Metadata of the wrong type is left to those who judge it.
-fn metadata(meta: &mut Value, path: &str, gone: &mut Vec<String>) {
+/// Removes unknown fields from embedded metadata. Wrong types are left for validation.
+fn metadata(meta: &mut Value, path: &str, pruned: &mut Vec<String>) {
     let mut known = meta.clone();
     let Some(Ok(unknown)) = message(OBJECT_META).map(|message| fields::check(message, &mut known)) else { return };
     if !unknown.is_empty() {
         *meta = known;
     }
     let path = if path.is_empty() { "metadata".to_owned() } else { format!("{path}.metadata") };
-    gone.extend(unknown.into_iter().map(|name| format!("{path}.{name}")));
+    pruned.extend(unknown.into_iter().map(|name| format!("{path}.{name}")));
 }

@@ -1,4 +1,4 @@
-//! A structural schema over objects: what is pruned, what is filled in, what is refused.
+//! Tests of pruning, defaulting and validation with a structural schema.
 use super::Structural;
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};

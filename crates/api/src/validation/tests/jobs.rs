@@ -1,8 +1,8 @@
-//! Jobs and the shares of rolling updates: what is kept, and what is refused in which words.
+//! Validation tests for Jobs and for rolling update parameters.
 use super::{changed, created, deployment, fields, message};
 use serde_json::{Value, json};
 
-/// A Job of those members besides its template.
+/// Builds a Job with these spec fields and a pod template.
 fn job(members: Value) -> Value {
     let mut spec = members;
     spec["template"] = json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}});
@@ -13,7 +13,7 @@ fn of_cron(job: &Value) -> Value {
     json!({"metadata": {"name": "j"}, "spec": {"schedule": "@daily", "jobTemplate": {"spec": job["spec"]}}})
 }
 
-/// Each as a Job and as a CronJob's; the words stand after `JOB.spec.`.
+/// Validates the spec in a Job and in a CronJob. Returns the errors without the path of the spec.
 fn told(members: Value) -> Vec<String> {
     let job = job(members);
     let words = |result: Result<(), super::Status>, prefix: &str| -> Vec<String> {

@@ -1,8 +1,8 @@
-//! For each kind an object that is kept, and changes of it that are refused, each with the exact fields and words.
+//! For each kind, a valid object and invalid variants of it, with the expected errors.
 use super::{changed, created, fields, message};
 use serde_json::{Value, json};
 
-/// A kind, a good object, and per bad one: a place, what stands there instead, what is complained of.
+/// A kind, a valid object, and its invalid variants: JSON pointer, new value, expected error fields.
 type Row = (&'static str, Value, Vec<(&'static str, Value, &'static [&'static str])>);
 
 fn put(object: &Value, place: &str, value: &Value) -> Value {

@@ -1,9 +1,9 @@
-//! What single members of a pod may say, and what its small subresources may change.
+//! Validation tests for pod fields and pod subresources.
 use super::{created, fields, kind, message, read, update};
 use crate::status::Status;
 use serde_json::{Value, json};
 
-/// A pod with `spec` beside its container, and with `container` in that.
+/// Builds a pod with extra fields in its spec and in its container.
 fn pod(spec: Value, container: Value) -> Value {
     let mut pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     for (name, value) in spec.as_object().into_iter().flatten() {

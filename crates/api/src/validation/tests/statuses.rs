@@ -1,4 +1,4 @@
-//! What may be written as the status of a thing.
+//! Validation tests for status updates.
 use super::{fields, kind, message, read, update};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! NodeRestriction for pods: a node may create only mirror pods that refer to no other object, and update the status
 //! only of its own pods.
-use crate::authorization::node::references::{MIRROR, config_maps, secrets};
 use api::admission::request::ObjectReader;
+use api::kinds::core::pod::references::{self, MIRROR};
 use api::status::Status;
 use serde_json::Value;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 /// # Errors
 /// 404 if the Node does not exist.
 pub(super) fn check_create(cluster: &dyn ObjectReader, node: &str, pod: &Value) -> Result<Option<String>, Status> {
-    if pod["metadata"]["annotations"].get(MIRROR).is_none() {
+    if !references::is_mirror(pod) {
         let reason = format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
         return Ok(Some(reason));
     }
@@ -20,15 +20,13 @@ pub(super) fn check_create(cluster: &dyn ObjectReader, node: &str, pod: &Value) 
     if let Some(reason) = check_owner(cluster, node, pod)? {
         return Ok(Some(reason));
     }
-    let volumes = || pod["spec"]["volumes"].as_array().into_iter().flatten();
-    let sources = || volumes().flat_map(|volume| volume["projected"]["sources"].as_array().into_iter().flatten());
     let account = pod["spec"]["serviceAccountName"].as_str().unwrap_or_default();
     let refers = [
         ("a service account", !account.is_empty()),
-        ("secrets", !secrets(pod).is_empty()),
-        ("configmaps", !config_maps(pod).is_empty()),
-        ("clustertrustbundles", sources().any(|source| source["clusterTrustBundle"].is_object())),
-        ("persistentvolumeclaims", volumes().any(|volume| volume["persistentVolumeClaim"].is_object())),
+        ("secrets", references::secrets(pod).next().is_some()),
+        ("configmaps", references::config_maps(pod).next().is_some()),
+        ("clustertrustbundles", references::uses_cluster_trust_bundles(pod)),
+        ("persistentvolumeclaims", references::volume_claims(pod).next().is_some()),
     ];
     let what = refers.into_iter().find(|(_, refers)| *refers);
     Ok(what.map(|(what, _)| format!("node {node:?} can not create pods that reference {what}")))
@@ -71,5 +69,10 @@ pub(super) fn check_status(node: &str, old: &Value, new: &Value) -> Option<Strin
         let claims = pod["status"]["resourceClaimStatuses"].as_array().into_iter().flatten();
         claims.map(|claim| (claim["name"].clone(), claim["resourceClaimName"].clone())).collect()
     };
-    (claims(old) != claims(new)).then(|| format!("node {node:?} cannot update resource claim statues"))
+    if claims(old) != claims(new) {
+        return Some(format!("node {node:?} cannot update resource claim statues"));
+    }
+    // The node may read the claim named here, so it must not choose the name.
+    let changed = old["status"]["extendedResourceClaimStatus"] != new["status"]["extendedResourceClaimStatus"];
+    changed.then(|| format!("node {node:?} cannot update extended resource claim status"))
 }

@@ -1,10 +1,14 @@
-//! What the pods of a node refer to: secrets, config maps, claims and their volumes, accounts. Found in the view, pod by pod; no graph is kept.
+//! Decides whether an object is related to a node, directly or through the node's pods. Kubernetes' node authorizer
+//! keeps a graph for this; Rutter searches the node's pods in the view.
+use api::kinds::core::persistent_volume::{bound_claim, node_secrets};
+use api::kinds::core::pod::references::{self, is_mirror};
 use api::object::Object;
+use api::object::key::Key;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-/// What is asked about.
+/// The resources that a node may access only if the object is related to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReferencedResource {
     Attachment,
@@ -18,181 +22,68 @@ pub enum ReferencedResource {
     Volume,
 }
 
-/// Pods that a node has made for what it finds on its disk: they give it nothing.
-pub const MIRROR: &str = "kubernetes.io/config.mirror";
-
-/// Whether a pod bound to `node` refers to the object, or the object names the node.
-pub fn node_may_access(view: &View, node: &str, of: ReferencedResource, namespace: &str, name: &str) -> bool {
-    match of {
-        ReferencedResource::Pod => {
-            view.get("pods", namespace, name).is_some_and(|pod| pod.facet.field("spec.nodeName") == Some(node))
-        }
-        ReferencedResource::ResourceSlice => view
-            .get("resourceslices.resource.k8s.io", "", name)
-            .is_some_and(|slice| slice.facet.field("spec.nodeName") == Some(node)),
+/// Whether the object names `node`, or a pod on `node` refers to it. References of mirror pods do not count.
+pub fn node_may_access(view: &View, node: &str, resource: ReferencedResource, namespace: &str, name: &str) -> bool {
+    let on_node = |object: &Arc<Object>| object.facet.field("spec.nodeName") == Some(node);
+    let pods = || pods_on(view, node).filter(|pod| &*pod.key.namespace == namespace);
+    let quoted = Value::from(name).to_string();
+    let candidates = || pods().filter(|pod| mentions(pod, &quoted)).filter_map(decode_unless_mirror);
+    match resource {
+        ReferencedResource::Pod => view.get("pods", namespace, name).is_some_and(on_node),
+        ReferencedResource::ResourceSlice => view.get("resourceslices.resource.k8s.io", "", name).is_some_and(on_node),
         ReferencedResource::Attachment => view
             .get("volumeattachments.storage.k8s.io", "", name)
             .is_some_and(|attachment| attachment.value()["spec"]["nodeName"] == node),
-        ReferencedResource::ServiceAccount => pods(view, node, namespace)
-            .any(|pod| pod.facet.field("spec.serviceAccountName") == Some(name) && !mirror(&pod.value())),
-        ReferencedResource::Volume => {
-            let Some(volume) = view.get("persistentvolumes", "", name) else { return false };
-            let (namespace, claim) = claim_of(&volume.value());
-            !claim.is_empty() && node_may_access(view, node, ReferencedResource::Claim, &namespace, &claim)
+        ReferencedResource::ServiceAccount => {
+            pods().any(|pod| pod.facet.field("spec.serviceAccountName") == Some(name) && !is_mirror(&pod.value()))
         }
-        ReferencedResource::Secret => refers(view, node, of, namespace, name) || by_volume(view, node, namespace, name),
-        ReferencedResource::Claim | ReferencedResource::ConfigMap | ReferencedResource::ResourceClaim => {
-            refers(view, node, of, namespace, name)
+        ReferencedResource::Volume => view
+            .get("persistentvolumes", "", name)
+            .and_then(|volume| bound_claim(&volume.value()))
+            .is_some_and(|claim| node_may_access(view, node, ReferencedResource::Claim, &claim.namespace, &claim.name)),
+        ReferencedResource::Secret => {
+            candidates().any(|pod| references::secrets(&pod).any(|secret| secret == name))
+                || volume_needs_secret(view, node, &Key::new("secrets", namespace, name))
         }
-    }
-}
-
-fn pods<'a>(view: &'a View, node: &str, namespace: &'a str) -> impl Iterator<Item = &'a Arc<Object>> {
-    let here = move |pod: &&Arc<Object>| &*pod.key.namespace == namespace;
-    view.list_by_field("pods", "spec.nodeName", node).filter(here)
-}
-
-fn refers(view: &View, node: &str, of: ReferencedResource, namespace: &str, name: &str) -> bool {
-    let quoted = Value::from(name).to_string();
-    // Decoding a pod costs a hundred times what looking through its text does. A claim of an ephemeral volume is named after pod and volume.
-    let may = |pod: &Object| {
-        let text = std::str::from_utf8(&pod.bytes).unwrap_or_default();
-        text.contains(&quoted) || of == ReferencedResource::Claim && text.contains("\"ephemeral\"")
-    };
-    pods(view, node, namespace).filter(|pod| may(pod)).any(|pod| {
-        let pod = pod.value();
-        !mirror(&pod) && names(&pod, of).iter().any(|known| known == name)
-    })
-}
-
-fn mirror(pod: &Value) -> bool {
-    pod["metadata"]["annotations"].get(MIRROR).is_some()
-}
-
-fn items<'a>(value: &'a Value, member: &str) -> impl Iterator<Item = &'a Value> {
-    value.get(member).and_then(Value::as_array).into_iter().flatten()
-}
-
-/// The names of all objects of one kind that a pod refers to.
-fn names(pod: &Value, of: ReferencedResource) -> Vec<String> {
-    let spec = &pod["spec"];
-    match of {
-        ReferencedResource::Secret => secrets(pod),
-        ReferencedResource::ConfigMap => config_maps(pod),
-        ReferencedResource::Claim => {
-            let pod_name = pod["metadata"]["name"].as_str().unwrap_or_default();
-            let claim = |volume: &Value| match volume["persistentVolumeClaim"]["claimName"].as_str() {
-                Some(name) => Some(name.to_owned()),
-                None if volume["ephemeral"].is_object() => {
-                    Some(format!("{pod_name}-{}", volume["name"].as_str().unwrap_or_default()))
-                }
-                None => None,
-            };
-            items(spec, "volumes").filter_map(claim).collect()
-        }
+        ReferencedResource::ConfigMap => candidates().any(|pod| references::config_maps(&pod).any(|map| map == name)),
         ReferencedResource::ResourceClaim => {
-            let status = &pod["status"];
-            let direct = items(spec, "resourceClaims").chain(items(status, "resourceClaimStatuses"));
-            let extended = std::iter::once(&status["extendedResourceClaimStatus"]);
-            texts(direct.chain(extended), &["/resourceClaimName"])
+            candidates().any(|pod| references::resource_claims(&pod).any(|claim| claim == name))
         }
-        _ => Vec::new(),
+        // The name of an ephemeral volume's claim does not appear in the pod.
+        ReferencedResource::Claim => pods()
+            .filter(|pod| mentions(pod, &quoted) || mentions(pod, "\"ephemeral\""))
+            .filter_map(decode_unless_mirror)
+            .any(|pod| references::volume_claims(&pod).any(|claim| claim.name == name)),
     }
 }
 
-fn texts<'a>(values: impl Iterator<Item = &'a Value>, pointers: &[&str]) -> Vec<String> {
-    let found = values.flat_map(|value| pointers.iter().filter_map(|pointer| value.pointer(pointer)?.as_str()));
-    found.filter(|text| !text.is_empty()).map(str::to_owned).collect()
-}
-
-fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    ["containers", "initContainers", "ephemeralContainers"].into_iter().flat_map(|member| items(&pod["spec"], member))
-}
-
-/// Names in the environment of containers, and in the parts of projected volumes.
-fn used(pod: &Value, from: &str, key: &str, projected: &str) -> Vec<String> {
-    let mut names = texts(containers(pod).flat_map(|container| items(container, "envFrom")), &[from]);
-    names.extend(texts(containers(pod).flat_map(|container| items(container, "env")), &[key]));
-    let volumes = items(&pod["spec"], "volumes");
-    names.extend(texts(volumes.flat_map(|volume| items(&volume["projected"], "sources")), &[projected]));
-    names
-}
-
-/// The names of secrets that a pod refers to.
-#[must_use]
-pub fn secrets(pod: &Value) -> Vec<String> {
-    let mut names = used(pod, "/secretRef/name", "/valueFrom/secretKeyRef/name", "/secret/name");
-    names.extend(texts(items(&pod["spec"], "imagePullSecrets"), &["/name"]));
-    let of_volumes = [
-        "/secret/secretName",
-        "/azureFile/secretName",
-        "/cephfs/secretRef/name",
-        "/cinder/secretRef/name",
-        "/flexVolume/secretRef/name",
-        "/rbd/secretRef/name",
-        "/scaleIO/secretRef/name",
-        "/iscsi/secretRef/name",
-        "/storageos/secretRef/name",
-        "/csi/nodePublishSecretRef/name",
-    ];
-    names.extend(texts(items(&pod["spec"], "volumes"), &of_volumes));
-    names
-}
-
-/// The names of config maps that a pod refers to.
-#[must_use]
-pub fn config_maps(pod: &Value) -> Vec<String> {
-    let mut names = used(pod, "/configMapRef/name", "/valueFrom/configMapKeyRef/name", "/configMap/name");
-    names.extend(texts(items(&pod["spec"], "volumes"), &["/configMap/name"]));
-    names
-}
-
-fn claim_of(volume: &Value) -> (String, String) {
-    let text = |member: &str| volume["spec"]["claimRef"][member].as_str().unwrap_or_default().to_owned();
-    (text("namespace"), text("name"))
-}
-
-/// Whether a volume that a pod of the node claims needs the secret.
-fn by_volume(view: &View, node: &str, namespace: &str, name: &str) -> bool {
-    let claims = |pod: &&Arc<Object>| {
-        let text = std::str::from_utf8(&pod.bytes).unwrap_or_default();
-        text.contains("\"persistentVolumeClaim\"") || text.contains("\"ephemeral\"")
-    };
-    view.list_by_field("pods", "spec.nodeName", node).filter(claims).any(|pod| {
-        let value = pod.value();
-        !mirror(&value)
-            && names(&value, ReferencedResource::Claim).iter().any(|claim| {
-                let Some(found) = view.get("persistentvolumeclaims", &pod.key.namespace, claim) else { return false };
-                let volume = found.value()["spec"]["volumeName"].as_str().unwrap_or_default().to_owned();
-                let Some(volume) = view.get("persistentvolumes", "", &volume) else { return false };
-                let volume = volume.value();
-                let (at, of) = claim_of(&volume);
-                at == *pod.key.namespace && of == *claim && volume_needs(&volume, namespace, name)
-            })
+/// Whether a PersistentVolume that a pod on `node` mounts needs the Secret.
+fn volume_needs_secret(view: &View, node: &str, secret: &Key) -> bool {
+    let has_claims = |pod: &&Arc<Object>| mentions(pod, "\"persistentVolumeClaim\"") || mentions(pod, "\"ephemeral\"");
+    pods_on(view, node).filter(has_claims).any(|pod| {
+        let Some(value) = decode_unless_mirror(pod) else { return false };
+        references::volume_claims(&value)
+            .filter_map(|claim| bound_volume(view, &pod.key.namespace, &claim.name))
+            .any(|volume| node_secrets(&volume).any(|needed| needed == *secret))
     })
 }
 
-fn volume_needs(volume: &Value, namespace: &str, name: &str) -> bool {
-    let (of_claim, _) = claim_of(volume);
-    let spec = &volume["spec"];
-    let azure = &spec["azureFile"];
-    if azure["secretName"] == name && azure["secretNamespace"].as_str().unwrap_or(&of_claim) == namespace {
-        return true;
-    }
-    let references = [
-        "/cephfs/secretRef",
-        "/cinder/secretRef",
-        "/flexVolume/secretRef",
-        "/rbd/secretRef",
-        "/scaleIO/secretRef",
-        "/iscsi/secretRef",
-        "/storageos/secretRef",
-        "/csi/nodePublishSecretRef",
-        "/csi/nodeStageSecretRef",
-        "/csi/nodeExpandSecretRef",
-    ];
-    references
-        .iter()
-        .filter_map(|pointer| spec.pointer(pointer))
-        .any(|reference| reference["name"] == name && reference["namespace"].as_str().unwrap_or(&of_claim) == namespace)
+/// Returns the volume that a claim names, if the volume also names the claim.
+fn bound_volume(view: &View, namespace: &str, claim: &str) -> Option<Value> {
+    let claim = view.get("persistentvolumeclaims", namespace, claim)?;
+    let volume = view.get("persistentvolumes", "", claim.value()["spec"]["volumeName"].as_str()?)?.value();
+    (bound_claim(&volume)? == claim.key).then_some(volume)
+}
+
+fn pods_on<'a>(view: &'a View, node: &str) -> impl Iterator<Item = &'a Arc<Object>> {
+    view.list_by_field("pods", "spec.nodeName", node)
+}
+
+/// Searches the pod's JSON, which is about a hundred times faster than decoding it.
+fn mentions(pod: &Object, text: &str) -> bool {
+    std::str::from_utf8(&pod.bytes).is_ok_and(|json| json.contains(text))
+}
+
+fn decode_unless_mirror(pod: &Arc<Object>) -> Option<Value> {
+    Some(pod.value()).filter(|pod| !is_mirror(pod))
 }

@@ -2,11 +2,11 @@
 //! dead member causes little delay: a node must reconnect before its grace period ends.
 use crate::limits::CONNECT_STAGGER;
 use link::error::LinkError;
-use link::session::{Doing, Session};
+use link::session::{BoxFuture, Session};
 use link::sessions::Sessions;
 use std::task::Poll;
 
-type ConnectAttempt<'a> = (usize, Doing<'a, Result<Session, LinkError>>);
+type ConnectAttempt<'a> = (usize, BoxFuture<'a, Result<Session, LinkError>>);
 
 /// Returns the index of the first member that answers, and the session. Starts with `addresses[first]`.
 /// If all attempts fail, returns the last index and the first error.
@@ -72,7 +72,7 @@ mod tests {
     }
 
     impl Sessions for Silent {
-        fn connect<'a>(&'a self, address: &'a str) -> Doing<'a, Result<Session, LinkError>> {
+        fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Session, LinkError>> {
             Box::pin(async move {
                 if address != self.answers {
                     std::future::pending::<()>().await;
@@ -81,7 +81,7 @@ mod tests {
             })
         }
 
-        fn accept(&self) -> Doing<'_, Option<IncomingSession>> {
+        fn accept(&self) -> BoxFuture<'_, Option<IncomingSession>> {
             Box::pin(async { None })
         }
     }

@@ -75,7 +75,7 @@ pub(crate) fn joining_key(dir: &Path) -> Result<Key, String> {
     match std::fs::read_to_string(&path) {
         Ok(pem) => Key::of_pem(&pem).map_err(|error| format!("{}: {error}; delete it", path.display())),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let key = Key::make().map_err(|error| error.to_string())?;
+            let key = Key::generate().map_err(|error| error.to_string())?;
             write(dir, JOINING, key.private_pem.as_bytes())?;
             Ok(key)
         }

@@ -7,7 +7,7 @@ use link::authority::Key;
 use link::error::LinkError;
 use link::frame::FrameError;
 use link::join::join;
-use link::message::{AskCertificate, CertificateAnswer};
+use link::message::{RenewalRequest, RenewalResponse};
 use link::quic::Endpoint;
 use link::renewal::node_is_due;
 use link::session::Session;
@@ -81,11 +81,11 @@ impl Renewal {
     async fn check(&self, session: &Session) -> Result<u64, String> {
         let mut state = self.state.lock().await;
         let due = node_is_due(&state.identity.certificate, Millis(rt::wall()));
-        let key = due.then(Key::make).transpose().map_err(|error| error.to_string())?;
+        let key = due.then(Key::generate).transpose().map_err(|error| error.to_string())?;
         match request_certificate(session, key.as_ref()).await.map_err(|error| error.to_string())? {
-            CertificateAnswer::NotRegistered => return Ok(CERTIFICATE_ASK_FIRST),
-            CertificateAnswer::Current => {}
-            CertificateAnswer::Renewed { certificate } => {
+            RenewalResponse::NotRegistered => return Ok(CERTIFICATE_ASK_FIRST),
+            RenewalResponse::Current => {}
+            RenewalResponse::Renewed { certificate } => {
                 let Some(key) = key else { return Err("the member sent a certificate that was not requested".into()) };
                 let identity = NodeIdentity { certificate, key: key.private_pem, ..state.identity.clone() };
                 self.endpoint.renew(&identity.identity()).map_err(|error| error.to_string())?;
@@ -93,7 +93,7 @@ impl Renewal {
                 state.identity = identity;
                 tracing::info!("renewed the node's certificate");
             }
-            CertificateAnswer::Deleted => {
+            RenewalResponse::Deleted => {
                 self.rejoin(&mut state, session).await;
                 return Ok(CERTIFICATE_ASK_EVERY);
             }
@@ -127,9 +127,9 @@ impl Renewal {
     }
 }
 
-async fn request_certificate(session: &Session, key: Option<&Key>) -> Result<CertificateAnswer, LinkError> {
-    let garbage = |error: serde_json::Error| LinkError::Frame(FrameError::Garbage(error.to_string()));
-    let request = AskCertificate { public_key: key.map(|key| key.public_pem.clone()) };
+async fn request_certificate(session: &Session, key: Option<&Key>) -> Result<RenewalResponse, LinkError> {
+    let garbage = |error: serde_json::Error| LinkError::Frame(FrameError::Malformed(error.to_string()));
+    let request = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };
     let answer = session.call(&serde_json::to_vec(&request).map_err(garbage)?).await?;
     serde_json::from_slice(&answer).map_err(garbage)
 }

@@ -28,7 +28,7 @@ impl Identities {
                 (CertificateSubject::Member { name: name.clone() }, Some(self.authority.reset_secret(name)))
             }
             Peer::Node(name) => (CertificateSubject::NewNode { name: name.clone() }, None),
-            Peer::Nobody => return Err(LinkError::Certificate("nobody has no certificate".into())),
+            Peer::Anonymous => return Err(LinkError::Certificate("nobody has no certificate".into())),
         };
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(identity) = made.get(&peer.to_string()) {

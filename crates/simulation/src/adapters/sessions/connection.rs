@@ -5,7 +5,7 @@ use super::ordering::Streams;
 use super::stream::halves;
 use crate::world::trace::Node;
 use link::error::LinkError;
-use link::session::{Doing, Reader, SessionTransport, Writer};
+use link::session::{BoxFuture, Reader, SessionTransport, Writer};
 use std::sync::Arc;
 
 /// One end of a session, cloned with its streams.
@@ -44,7 +44,7 @@ impl Handle {
 }
 
 impl SessionTransport for Handle {
-    fn open(&self) -> Doing<'_, Result<(Writer, Reader), LinkError>> {
+    fn open(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
         Box::pin(async move {
             let number = {
                 let mut state = self.end().lock();
@@ -60,7 +60,7 @@ impl SessionTransport for Handle {
         })
     }
 
-    fn accept(&self) -> Doing<'_, Result<(Writer, Reader), LinkError>> {
+    fn accept(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
         Box::pin(async move {
             let found = self.either(|state| match &state.why {
                 Some(why) => Some(Err(LinkError::Closed(why.clone()))),
@@ -70,7 +70,7 @@ impl SessionTransport for Handle {
         })
     }
 
-    fn closed(&self) -> Doing<'_, LinkError> {
+    fn closed(&self) -> BoxFuture<'_, LinkError> {
         Box::pin(self.ended())
     }
 

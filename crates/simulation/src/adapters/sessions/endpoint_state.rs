@@ -170,7 +170,7 @@ async fn keep(end: Weak<End>, dials: bool) {
             Duration::from_nanos(end.addresses.world.time().saturating_sub(state.heard))
         };
         if silent >= IDLE_MAX {
-            end.finish(&format!("nothing was heard for {} seconds", IDLE_MAX.as_secs()));
+            end.finish(&format!("no packet was received for {} seconds", IDLE_MAX.as_secs()));
             return;
         }
         if dials {

@@ -145,9 +145,9 @@ fn silence_ends_a_session_on_both_sides_and_a_new_life_ends_the_old_one() {
         });
         site.run(60);
         let said = site.said();
-        assert!(said[0].contains("nothing was heard for 7 seconds"), "{said:?}");
+        assert!(said[0].contains("no packet was received for 7 seconds"), "{said:?}");
         assert!(said[1].contains("no answer in 5 seconds"), "{said:?}");
-        assert!(said[2].contains("nothing was heard"), "{said:?}");
+        assert!(said[2].contains("no packet was received"), "{said:?}");
     }
 }
 

@@ -1,4 +1,5 @@
-//! Tests of the writer: bytes computed by hand from the numbers in Kubernetes' .proto files, and objects of chance that read back.
+//! Tests of the protobuf encoder: bytes computed by hand from Kubernetes' .proto files, and round trips of random
+//! objects.
 use super::{Printer, event};
 use crate::codec::protobuf::parse;
 use crate::schema::structure::{Field, Message, Shape, Type, message, messages};
@@ -9,7 +10,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Length-delimited, of one-byte tags and lengths.
+/// Encodes a length-delimited field whose tag and length take one byte each.
 fn part(number: u8, inner: &[u8]) -> Vec<u8> {
     let length = u8::try_from(inner.len()).expect("short");
     assert!(length < 128 && number < 16);
@@ -115,13 +116,13 @@ fn a_schema_in_all_its_shapes() {
     assert_eq!(parse(&printed(group, kind, &value)).expect("read"), value);
 }
 
-/// A value of chance for a field; `budget` bounds how much is made.
-struct Chance {
+/// Generates random field values. `budget` limits their number.
+struct RandomValues {
     state: u64,
     budget: usize,
 }
 
-impl Chance {
+impl RandomValues {
     fn draw(&mut self, below: u64) -> u64 {
         // SplitMix64.
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -146,7 +147,7 @@ impl Chance {
         Value::Object(members)
     }
 
-    /// None: what Kubernetes itself does not keep of it.
+    /// Returns `None` for a value that Kubernetes would omit.
     fn member(&mut self, field: &Field, depth: usize) -> Option<Value> {
         let some = 1 + self.draw(2);
         match field.shape {
@@ -154,7 +155,7 @@ impl Chance {
             Shape::Map => {
                 Some(Value::Object((0..some).map(|at| (format!("k{at}é\""), self.value(field.kind, depth))).collect()))
             }
-            // It says something by being there.
+            // Only the presence of this field matters.
             Shape::One if field.kind == Type::Any && field.name == "status" => Some(json!({})),
             Shape::One => {
                 let value = self.value(field.kind, depth);
@@ -202,8 +203,8 @@ impl Chance {
     }
 }
 
-/// A kind for any message, so that each can be tried: its printer, and how it is read.
-fn again(message: &Message, value: &Value) -> Result<Value, String> {
+/// Encodes a value as `message` and decodes it again.
+fn round_trip(message: &Message, value: &Value) -> Result<Value, String> {
     let printer = Printer::of(message.name).expect("known");
     let bytes = printer.object("v1", "X", value.to_string().as_bytes()).map_err(|why| why.message.clone())?;
     crate::codec::protobuf::read_as(message.name, &bytes).map_err(|why| why.message.clone())
@@ -214,13 +215,13 @@ proptest! {
 
     #[test]
     fn every_message_reads_back(state in any::<u64>()) {
-        let mut chance = Chance { state, budget: 0 };
+        let mut chance = RandomValues { state, budget: 0 };
         for message in messages().filter(|message| !is_special(message.name)) {
             chance.budget = 60;
             let value = chance.object(message, 0);
-            let mut read = again(message, &value).unwrap_or_else(|why| panic!("{}: {why}: {value}", message.name));
+            let mut read = round_trip(message, &value).unwrap_or_else(|why| panic!("{}: {why}: {value}", message.name));
             if let Some(members) = read.as_object_mut() {
-                // The envelope's.
+                // These belong to the envelope.
                 for name in ["apiVersion", "kind"].into_iter().filter(|name| message.field(name).is_none()) {
                     members.remove(name);
                 }
@@ -231,7 +232,7 @@ proptest! {
 
     #[test]
     fn damaged_bytes_do_not_panic(state in any::<u64>(), hits in proptest::collection::vec((any::<usize>(), any::<u8>()), 1..8)) {
-        let mut chance = Chance { state, budget: 0 };
+        let mut chance = RandomValues { state, budget: 0 };
         for kind in crate::kinds::builtin() {
             chance.budget = 60;
             let name = kind.message().expect("built in");
@@ -247,7 +248,7 @@ proptest! {
     }
 }
 
-/// Messages that stand for a value of JSON that is no object, and are never read as one.
+/// Whether the message represents a JSON value that is not an object.
 fn is_special(name: &str) -> bool {
     let short = name.rsplit('.').next().unwrap_or_default();
     matches!(

@@ -1,4 +1,4 @@
-//! How objects of a custom kind are converted between its versions. Between versions of one shape nothing is to be done (`None`).
+//! Validates `spec.conversion` of a CRD. Only the strategy `None` is supported.
 use crate::validation::checks::{items, one_of, text};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
@@ -16,7 +16,7 @@ pub(crate) fn validate(conversion: &Value, errors: &mut FieldErrors) {
     }
     let (webhook, before) = (&conversion["webhook"], errors.causes.len());
     if text(conversion, "strategy") != "Webhook" {
-        // The fields' names are those of Kubernetes' internal version, in which it checks them.
+        // The paths are those of Kubernetes' internal version, on which it validates.
         let detail = "should not be set when strategy is not set to Webhook";
         if !webhook["clientConfig"].is_null() {
             errors.forbidden(format!("{PATH}.webhookClientConfig"), detail);
@@ -39,7 +39,7 @@ pub(crate) fn validate(conversion: &Value, errors: &mut FieldErrors) {
     } else if versions.iter().all(|version| version != "v1" && version != "v1beta1") {
         errors.invalid(path, &versions.to_vec().into(), "must include at least one of v1, v1beta1");
     }
-    // The door of conversion by webhook: the call belongs beside `kinds::convert`, in the rooms that touch.
+    // Conversion webhooks are not implemented, so even a valid configuration is rejected.
     if errors.causes.len() == before {
         errors.forbidden(format!("{PATH}.strategy"), "conversion by webhook is not offered by this server yet");
     }

@@ -1,4 +1,4 @@
-//! CustomResourceDefinition: its names, scope and versions, and what of them may change. Schemas are `structural`'s to judge.
+//! Validates the names, scope and versions of a CustomResourceDefinition. `schema::structural` validates its schemas.
 use crate::kinds::apiextensions::custom_resource_definition::names::established;
 use crate::kinds::apiextensions::custom_resource_definition::{approval, conversion, version};
 use crate::kinds::names::builtin;
@@ -9,7 +9,7 @@ use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Resources under which the cluster keeps what no client sees; no definition may have their names.
+/// Internal storage resources, whose names no CRD may use.
 const RESERVED: [&str; 1] = ["nodeports.rutter.dev"];
 
 pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
@@ -43,7 +43,7 @@ pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
     validate_stored_versions(value, errors);
 }
 
-/// Its name says where its objects are kept: nobody else's place.
+/// The CRD's name is the storage resource of its objects, so it must not collide with another resource.
 fn validate_object_name(value: &Value, errors: &mut FieldErrors) {
     let (group, plural) = (text(&value["spec"], "group"), text(&value["spec"]["names"], "plural"));
     let own = text(&value["metadata"], "name");
@@ -115,7 +115,7 @@ fn validate_names(names: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// Versions in which there may be objects must stay.
+/// Every stored version must still be in `spec.versions`.
 fn validate_stored_versions(value: &Value, errors: &mut FieldErrors) {
     let (path, stored) = ("status.storedVersions", items(&value["status"], "storedVersions"));
     let list = Value::from(stored.to_vec());
@@ -139,7 +139,6 @@ fn validate_stored_versions(value: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// What holds of a new one alone.
 pub(crate) fn validate_create(value: &Value, errors: &mut FieldErrors) {
     validate_approval(value, None, errors);
 }
@@ -149,7 +148,7 @@ fn validate_approval(value: &Value, old: Option<&Value>, errors: &mut FieldError
         return;
     }
     let (state, detail) = approval::of(value);
-    // What was so before is left alone: who changes something else need not know of it.
+    // An update that leaves the approval state unchanged is allowed.
     if old.is_some_and(|old| approval::of(old).0 == state) {
         return;
     }

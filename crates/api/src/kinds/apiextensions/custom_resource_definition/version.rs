@@ -1,13 +1,13 @@
-//! One version of a custom kind: its schema, subresources, columns, and the fields that it may be selected by.
+//! Validates one version of a CRD: schema, subresources, printer columns and selectable fields.
 use crate::schema::structural::lint;
 use crate::validation::checks::{items, text};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Bytes of what clients of a deprecated version are told.
+/// The maximum length of a deprecation warning.
 const WARNING_BYTES_MAX: usize = 256;
-/// Fields by which a version may be selected.
+/// The maximum number of selectable fields in a version.
 const SELECTABLE_MAX: u64 = 8;
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const COLUMN_FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];

@@ -1,5 +1,5 @@
-//! A schedule as cron writes it (minute, hour, day of the month, month, day of the week) or an interval, in the time of a zone: when it
-//! is due before and after a moment. It knows no seconds of cron, and reads no clock and no zone of the machine.
+//! Parses a CronJob's schedule (five cron fields or an interval) and finds its previous and next run in a time zone. It
+//! uses a bundled zone database, not the machine's.
 use crate::format::duration;
 use crate::revision::{Millis, civil};
 use jiff::Timestamp;
@@ -7,7 +7,7 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
-/// Days that are looked through: a schedule that is due on 29 February waits for eight years at most.
+/// The maximum number of days searched. A schedule for 29 February can be eight years away.
 const DAYS_MAX: u64 = 8 * 366;
 const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
@@ -22,7 +22,7 @@ const NAMED: [(&str, &str); 7] = [
 ];
 const EVERY: &str = "@every ";
 
-/// When something is due, and in the time of which zone.
+/// A parsed schedule and its time zone.
 #[derive(Clone, Debug)]
 pub struct CronSchedule {
     when: When,
@@ -44,21 +44,21 @@ struct Fields {
     days: u64,
     months: u64,
     weekdays: u64,
-    /// Both fields of days are restricted: then one of them is enough.
+    /// Both day fields are restricted, so a match of either is enough.
     either: bool,
 }
 
-/// The zone of that name in the IANA's database, as it is spelt there.
+/// Finds a time zone by its exact IANA name.
 #[must_use]
 pub fn zone(name: &str) -> Option<TimeZone> {
     TimeZoneDatabase::bundled().get(name).ok().filter(|zone| zone.iana_name() == Some(name))
 }
 
 impl CronSchedule {
-    /// In UTC, until it is said otherwise.
+    /// Parses a schedule. Its time zone is initially UTC.
     ///
     /// # Errors
-    /// It is none; in the words of Kubernetes' own reader of cron.
+    /// The message of Kubernetes' cron parser.
     pub fn parse(text: &str) -> Result<Self, String> {
         let when = if let Some(every) = text.strip_prefix(EVERY) {
             let nanos =
@@ -76,7 +76,7 @@ impl CronSchedule {
         Self { zone, ..self }
     }
 
-    /// The first moment after `now` at which it is due; intervals are counted from `since`.
+    /// Returns the first run after `now`. Intervals start at `since`.
     #[must_use]
     pub fn next(&self, since: Millis, now: Millis) -> Option<Millis> {
         match &self.when {
@@ -92,7 +92,7 @@ impl CronSchedule {
         }
     }
 
-    /// The last moment at which it was due, after `since` and not after `now`.
+    /// Returns the latest run after `since` and not after `now`.
     #[must_use]
     pub fn last(&self, since: Millis, now: Millis) -> Option<Millis> {
         let due = match &self.when {
@@ -107,7 +107,7 @@ impl CronSchedule {
         due.filter(|due| *due > since)
     }
 
-    /// The moment as the clocks of its zone show it, RFC 3339.
+    /// Formats a time as RFC 3339 in the schedule's zone.
     #[must_use]
     pub fn shown(&self, moment: Millis) -> String {
         let (offset, utc) = (self.offset(moment), moment.rfc3339());
@@ -121,26 +121,26 @@ impl CronSchedule {
         }
     }
 
-    /// Seconds by which the zone is before UTC then.
+    /// Returns the zone's UTC offset at `moment`, in seconds.
     fn offset(&self, moment: Millis) -> i64 {
         let stamp = i64::try_from(moment.0).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok());
         stamp.map_or(0, |stamp| i64::from(self.zone.to_offset(stamp).seconds()))
     }
 
-    /// What the clocks of the zone show then, as milliseconds since they showed 1970.
+    /// Returns the local time, as milliseconds since local 1970-01-01.
     fn local(&self, moment: Millis) -> u64 {
         moment.0.saturating_add_signed(self.offset(moment) * 1_000)
     }
 
-    /// The moments of that day of the zone at which it is due, in their order: an hour that the clocks leave out has none, and one that
-    /// they show twice has each twice.
+    /// Returns the runs on a local day, in order. At daylight saving changes, a skipped hour has no runs and a repeated
+    /// hour has each run twice.
     fn of_day(&self, fields: &Fields, day: u64) -> Vec<Millis> {
         let mut due: Vec<_> = fields.of_day(day).flat_map(|minute| self.moments(minute * MINUTE)).collect();
         due.sort_unstable();
         due
     }
 
-    /// When the clocks of the zone show that.
+    /// Returns the zero, one or two instants that have this local time.
     fn moments(&self, local: u64) -> impl Iterator<Item = Millis> + use<> {
         let shown = i64::try_from(local).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok());
         let shown = shown.map(|stamp| self.zone.to_ambiguous_timestamp(Offset::UTC.to_datetime(stamp)).offset());
@@ -182,7 +182,7 @@ impl Fields {
         has(self.months, month) && if self.either { days || weekdays } else { days && weekdays }
     }
 
-    /// The minutes since 1970 of that day at which it is due.
+    /// Returns the runs on `day`, as minutes since 1970.
     fn of_day(&self, day: u64) -> impl Iterator<Item = u64> + use<> {
         let (hours, minutes) = (self.hours, self.minutes);
         (0..24 * 60).filter(move |at| has(hours, at / 60) && has(minutes, at % 60)).map(move |at| day * 24 * 60 + at)
@@ -302,7 +302,7 @@ mod tests {
         assert_eq!(least.next(since, since), Some(Millis(since.0 + 1_000)));
     }
 
-    /// In Berlin the clocks left out 2 o'clock on 29 March 2026 and showed it twice on 25 October.
+    /// In Berlin, the hour from 02:00 is skipped on 29 March 2026 and repeated on 25 October.
     #[test]
     fn the_clocks_of_a_zone_count() {
         let of = |text: &str, name: &str| CronSchedule::parse(text).expect(text).of(zone(name).expect(name));
@@ -320,12 +320,12 @@ mod tests {
         assert_eq!(
             all(&night, "2026-03-27T12:00:00Z", 2),
             ["2026-03-28T02:30:00+01:00", "2026-03-30T02:30:00+02:00"],
-            "not at a time that was not"
+            "no run in the skipped hour"
         );
         assert_eq!(
             all(&night, "2026-10-24T12:00:00Z", 3),
             ["2026-10-25T02:30:00+02:00", "2026-10-25T02:30:00+01:00", "2026-10-26T02:30:00+01:00"],
-            "at each time that was twice"
+            "two runs in the repeated hour"
         );
         let west = of("0 20 * * fri", "America/New_York");
         assert_eq!(all(&west, "2026-01-01T00:00:00Z", 1), ["2026-01-02T20:00:00-05:00"]);

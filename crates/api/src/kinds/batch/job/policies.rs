@@ -1,5 +1,5 @@
-//! What a Job says of failures (KEP-3329, KEP-3850), of success (KEP-3998), of replacements (KEP-3939) and of who manages it
-//! (KEP-4368). It judges no pods.
+//! Validates a Job's failure policy (KEP-3329, KEP-3850), success policy (KEP-3998), pod replacement policy (KEP-3939)
+//! and `managedBy` (KEP-4368).
 use crate::validation::checks::{invalid_each, invalid_without_value, items, not_negative, number, one_of, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -16,7 +16,7 @@ const OPERATORS: [&str; 2] = ["In", "NotIn"];
 const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 const PATH_CHARACTERS: &str = "/-._~%!$&'()*+,;=:";
 
-/// A controller's name: `acme.io/foo`.
+/// Validates `managedBy`, a name such as `acme.io/foo`.
 pub(crate) fn validate_managed_by(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let Some(own) = spec["managedBy"].as_str() else { return };
     let field = format!("{path}.managedBy");
@@ -39,7 +39,7 @@ pub(crate) fn validate_managed_by(spec: &Value, path: &str, errors: &mut FieldEr
     }
 }
 
-/// Everything that a Job says of what becomes of its pods, and when it has succeeded.
+/// Validates the failure, success and replacement policies.
 pub(crate) fn validate(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let failure = &spec["podFailurePolicy"];
     if !failure.is_null() {
@@ -138,7 +138,7 @@ fn validate_success_policy(spec: &Value, path: &str, errors: &mut FieldErrors) {
         errors.required(path, "at least one rules must be specified when the successPolicy is specified");
     }
     validate_max_items(rules, path, RULES_MAX, errors);
-    // Without them the Job is refused anyway.
+    // Missing completions are reported elsewhere.
     let Some(completions) = spec["completions"].as_i64() else { return };
     for (index, rule) in rules.iter().enumerate() {
         validate_success_rule(rule, completions, &format!("{path}[{index}]"), errors);
@@ -175,7 +175,7 @@ fn validate_success_rule(rule: &Value, completions: i64, path: &str, errors: &mu
     }
 }
 
-/// How many indexes below `end` a text such as `1,3-5` names, or what is wrong with it.
+/// Parses a list such as `1,3-5` and counts its indexes, which must be below `end`.
 fn count_indexes(text: &str, end: i64) -> Result<i64, String> {
     let (mut total, mut last) = (0, None);
     for part in text.split(',').filter(|_| !text.is_empty()) {
@@ -205,7 +205,7 @@ fn parse_index(text: &str, end: i64) -> Result<i64, String> {
     if index >= end { Err(format!("too large index: {text:?}")) } else { Ok(index) }
 }
 
-/// A word that must be there and be one of the known.
+/// Validates a required enum value.
 fn require_one_of(field: &str, found: &str, known: &[&str], errors: &mut FieldErrors) {
     if found.is_empty() {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();

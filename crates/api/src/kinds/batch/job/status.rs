@@ -1,11 +1,11 @@
-//! What may be written as the status of a Job (KEP-4368): what is counted stays counted, what has ended stays ended, and the
-//! conditions say one thing. It counts no pods.
+//! Validates updates of a Job's status (KEP-4368): counters never decrease, terminal conditions remain, and conditions
+//! are consistent.
 use crate::validation::checks::{child_path, invalid_without_value, items, not_negative, number, text, texts};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// A Job, old or new, as its status tells of it.
+/// The spec and status of the old or the new Job.
 struct JobState<'a> {
     spec: &'a Value,
     status: &'a Value,
@@ -97,7 +97,7 @@ fn validate_times(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
             errors.required(field, "completionTime is required for Complete jobs");
         }
     }
-    // Times are in one form, so that their texts are in their order.
+    // Times are normalized, so they can be compared as text.
     if (start_changed || end_changed) && start.as_str().zip(end.as_str()).is_some_and(|(start, end)| end < start) {
         errors.invalid(field, end, "completionTime cannot be set before startTime");
     }
@@ -147,7 +147,7 @@ fn validate_indexes(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
     }
 }
 
-/// What was counted and decided stays.
+/// Terminal conditions cannot be removed, and counters cannot decrease.
 fn validate_no_regression(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
     for condition in ["Failed", "Complete", "FailureTarget"] {
         if old.has(condition) && !new.has(condition) {

@@ -1,4 +1,4 @@
-//! Where a pod may go: affinities, tolerations, spreading, selectors of nodes. It places nothing.
+//! Validates a pod's affinity, tolerations, topology spread constraints and node selectors.
 use crate::validation::checks::{child_path, invalid_each, items, number, one_of, optional_one_of, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
@@ -133,7 +133,7 @@ pub(crate) fn validate_toleration(toleration: &Value, path: &str, errors: &mut F
         "Exists" if !value.is_empty() => {
             errors.invalid(child_path(path, "operator"), toleration, "value must be empty when `operator` is 'Exists'");
         }
-        // The two that compare numbers are younger.
+        // `Lt` and `Gt` are newer, and the error message does not list them.
         "Exists" | "Lt" | "Gt" => {}
         other => one_of(&child_path(path, "operator"), other, &["Equal", "Exists"], errors),
     }

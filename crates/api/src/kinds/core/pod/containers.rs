@@ -1,4 +1,4 @@
-//! The containers of a pod. It never asks whether their images are to be had.
+//! Validates the containers of a pod.
 use crate::kinds::core::pod::{environment, probes, security_context, volumes};
 use crate::quantity::thousandths;
 use crate::validation::checks::{
@@ -9,22 +9,22 @@ use crate::validation::{ip, names, resources};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Rules by which one container starts again, and exit codes of one.
+/// The maximum number of restart rules of a container, and of exit codes in a rule.
 const RESTART_RULES_MAX: u64 = 20;
 const EXIT_CODES_MAX: u64 = 255;
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
-/// What an ephemeral container does not have.
+/// Fields that are forbidden in an ephemeral container.
 const FORBIDDEN_IN_EPHEMERAL: [&str; 7] =
     ["ports", "resources", "resizePolicy", "lifecycle", "livenessProbe", "readinessProbe", "startupProbe"];
 
-/// What containers of one pod share.
+/// The names in a pod spec that its containers may refer to.
 pub(crate) struct PodScope<'a> {
     pub volumes: BTreeSet<&'a str>,
-    /// Resource claims by the names that the pod gives them.
+    /// The names in `spec.resourceClaims`.
     pub claims: BTreeSet<&'a str>,
 }
 
-/// The containers of a pod.
+/// Validates all containers of a pod.
 pub(crate) fn validate(spec: &Value, path: &str, pod: &PodScope, errors: &mut FieldErrors) {
     let mut names = BTreeSet::new();
     let containers = items(spec, "containers");
@@ -58,7 +58,7 @@ pub(crate) fn validate(spec: &Value, path: &str, pod: &PodScope, errors: &mut Fi
     validate_ephemeral(spec, path, pod, &mut names, errors);
 }
 
-/// A container's own policy, if it has one.
+/// Validates a container's own restart policy.
 fn validate_restart_policy(container: &Value, path: &str, errors: &mut FieldErrors) {
     if container["restartPolicy"].is_string() {
         one_of(
@@ -124,7 +124,7 @@ fn validate_ephemeral<'a>(
     }
 }
 
-/// Two containers of a pod cannot have one port of the node; on the node's network a port is the node's.
+/// Host ports must be unique. With `hostNetwork`, a host port must equal its container port.
 fn validate_host_ports(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let mut held = BTreeSet::new();
     for list in ["containers", "initContainers"] {
@@ -227,7 +227,7 @@ fn validate_ports(container: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// The places of devices; their names are of volumes as mounts' are.
+/// Validates `volumeDevices`, which must name volumes of the pod. Returns the device paths.
 fn validate_devices<'a>(
     container: &'a Value,
     path: &str,

@@ -31,7 +31,7 @@ fn default_spec(spec: &mut Value) {
     set(spec, "securityContext", json!({}));
     set(spec, "terminationGracePeriodSeconds", json!(30));
     set(spec, "schedulerName", json!("default-scheduler"));
-    // The older name of the same member is kept in step with it.
+    // Keep the deprecated alias `serviceAccount` equal to `serviceAccountName`.
     let account =
         [&spec["serviceAccountName"], &spec["serviceAccount"]].into_iter().find(|name| name.is_string()).cloned();
     if let Some(account) = account {
@@ -104,7 +104,7 @@ fn default_http_get(get: &mut Value) {
     set(get, "scheme", json!("HTTP"));
 }
 
-/// Whether an image name may mean another image tomorrow: no tag and no digest, or `latest`.
+/// Whether the image has no digest, and either no tag or the tag `latest`.
 fn is_latest(image: &str) -> bool {
     if image.contains('@') {
         return false;
@@ -121,7 +121,7 @@ fn default_container_requests(container: &mut Value) {
     }
 }
 
-/// What a pod asks for that is limited as a whole: as much as its containers do, or else as much as the limit (KEP-2837).
+/// With pod-level limits, the pod-level requests default to the containers' total, or else to the limits (KEP-2837).
 fn default_pod_requests(spec: &mut Value) {
     let limits = spec["resources"]["limits"].as_object().cloned().unwrap_or_default();
     if limits.is_empty() {

@@ -1,10 +1,10 @@
-//! Variables of containers, and what of a pod they and its files may hold. It looks nothing up.
+//! Validates environment variables, and the downward API references in variables and volumes.
 use crate::validation::checks::{child_path, invalid_each, items, one_of, require_text, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 
-/// Fields of a pod that its environment may hold.
+/// Pod fields that an environment variable may refer to.
 const FIELDS: [&str; 9] = [
     "metadata.name",
     "metadata.namespace",
@@ -16,10 +16,10 @@ const FIELDS: [&str; 9] = [
     "status.podIP",
     "status.podIPs",
 ];
-/// Those that its files may hold.
+/// Pod fields that a downward API volume may refer to.
 const FILE_FIELDS: [&str; 5] =
     ["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
-/// All that can be asked for; what is asked for elsewhere is told otherwise.
+/// All known field paths. An unknown path gets a different error than a known but unsupported one.
 const FIELD_LABELS: [&str; 14] = [
     "metadata.annotations",
     "metadata.labels",
@@ -36,7 +36,7 @@ const FIELD_LABELS: [&str; 14] = [
     "status.podIP",
     "status.podIPs",
 ];
-/// Amounts of a container that its environment and files may hold; of huge pages, each size.
+/// Resources that a `resourceFieldRef` may name, in addition to huge pages of any size.
 const RESOURCE_FIELDS: [&str; 6] = [
     "limits.cpu",
     "limits.ephemeral-storage",
@@ -46,7 +46,7 @@ const RESOURCE_FIELDS: [&str; 6] = [
     "requests.memory",
 ];
 
-/// The variables of a container at `path`.
+/// Validates `env` and `envFrom` of a container.
 pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) {
     for (index, variable) in items(container, "env").iter().enumerate() {
         validate_variable(variable, &format!("{path}.env[{index}]"), errors);
@@ -105,7 +105,7 @@ fn validate_env_from(source: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// A field of the pod that a file holds.
+/// Validates the `fieldRef` of a downward API file.
 pub(crate) fn validate_volume_field_ref(reference: &Value, path: &str, errors: &mut FieldErrors) {
     validate_field_ref(reference, path, &FILE_FIELDS, errors);
 }
@@ -138,7 +138,7 @@ fn validate_field_ref(reference: &Value, path: &str, known: &[&str], errors: &mu
     }
 }
 
-/// An amount of a container that a variable or a file holds.
+/// Validates a `resourceFieldRef`.
 pub(crate) fn validate_resource_field_ref(reference: &Value, path: &str, errors: &mut FieldErrors) {
     let own = require_text(reference, "resource", path, errors);
     let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|kind| own.starts_with(kind));

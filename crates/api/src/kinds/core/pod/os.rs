@@ -1,11 +1,11 @@
-//! What a pod that names its operating system may not ask for, because the other one has it. It never asks which nodes there are.
+//! Rejects fields that do not apply to the operating system in `spec.os`.
 use crate::validation::checks::{child_path, items, text};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
-/// Of a pod's spec, what is a Linux kernel's.
+/// Linux-only fields of a pod spec.
 const LINUX_POD: [&str; 4] = ["hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"];
-/// Of a pod's security context.
+/// Linux-only fields of a pod's security context.
 const LINUX_CONTEXT: [&str; 10] = [
     "appArmorProfile",
     "seLinuxOptions",
@@ -18,7 +18,7 @@ const LINUX_CONTEXT: [&str; 10] = [
     "supplementalGroups",
     "supplementalGroupsPolicy",
 ];
-/// Of a container's security context.
+/// Linux-only fields of a container's security context.
 const LINUX_CONTAINER: [&str; 10] = [
     "appArmorProfile",
     "seLinuxOptions",
@@ -46,7 +46,7 @@ pub(crate) fn validate(spec: &Value, path: &str, errors: &mut FieldErrors) {
         }
     };
     if windows {
-        // Of no use to them, and false is as good as nothing.
+        // For these flags, except `hostUsers`, false means unset.
         let set: Vec<&str> =
             LINUX_POD.into_iter().filter(|member| spec[*member] == true || *member == "hostUsers").collect();
         refuse(spec, path, &set);

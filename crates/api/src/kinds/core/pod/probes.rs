@@ -1,4 +1,4 @@
-//! Probes and hooks of containers. It asks no container anything.
+//! Validates the probes and lifecycle hooks of containers.
 use crate::validation::checks::{
     child_path, invalid_each, items, not_negative, number, optional_one_of, require_text, text, validate_port_number,
 };
@@ -6,11 +6,11 @@ use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 
-/// In the order in which Kubernetes looks for them.
+/// In the order in which Kubernetes checks them.
 const HANDLERS: [&str; 4] = ["exec", "httpGet", "tcpSocket", "grpc"];
 pub(crate) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
 
-/// The hooks and probes of a container that has them.
+/// Validates all hooks and probes of a container.
 pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) {
     for hook in ["postStart", "preStop"] {
         let (own, path) = (&container["lifecycle"][hook], format!("{path}.lifecycle.{hook}"));
@@ -85,7 +85,7 @@ fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// A port by number or by name.
+/// Validates a port number or name.
 fn validate_port(port: &Value, path: &str, errors: &mut FieldErrors) {
     match port.as_str() {
         Some(own) => invalid_each(path, own, names::port(own), errors),

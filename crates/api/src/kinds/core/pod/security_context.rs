@@ -1,4 +1,4 @@
-//! Security contexts of pods and containers, and kernel settings. Whether they are allowed is for admission to say.
+//! Validates security contexts and sysctls. Pod security admission decides whether they are permitted.
 use crate::kinds::core::pod::volumes;
 use crate::validation::checks::{child_path, items, optional_one_of, text};
 use crate::validation::errors::FieldErrors;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 const ID_RANGE: &str = "must be between 0 and 2147483647, inclusive";
 const SYSCTL_BYTES_MAX: usize = 253;
 
-/// The context of a pod whose spec is `spec`.
+/// Validates the pod-level security context in `spec`.
 pub(crate) fn validate_pod(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let (context, path) = (&spec["securityContext"], child_path(path, "securityContext"));
     if spec["shareProcessNamespace"] == true && spec["hostPID"] == true {
@@ -90,7 +90,7 @@ fn is_sysctl_name(own: &str) -> bool {
     })
 }
 
-/// The context of a container.
+/// Validates a container's security context.
 pub(crate) fn validate_container(context: &Value, path: &str, errors: &mut FieldErrors) {
     if !context.is_object() {
         return;

@@ -5,7 +5,7 @@ use crate::validation::{ip, names};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// A pod that ran does not become one that waits, and a container that ended for good stays ended.
+/// Validates a status update. A terminated container that will not restart must remain terminated.
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (before, after) = (&old["status"], &new["status"]);
     if text(before, "nominatedNodeName") != text(after, "nominatedNodeName") {

@@ -1,5 +1,6 @@
-//! What may change of a pod that is there: little, for its node has read the rest. It never checks what a pod may say.
+//! Validates pod updates. Most of the spec is immutable, because the node has already acted on it.
 use crate::kinds::core::pod::qos;
+use crate::kinds::core::pod::references::is_mirror;
 use crate::validation::checks::{items, text};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
@@ -9,11 +10,9 @@ const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.con
                           `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions \
                           to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was \
                           previously negative)";
-/// What admission gives every pod, and what a client who sends a pod anew need not know of.
+/// Values that admission adds. A client that sends its original pod again may omit them.
 const ADMISSION_TOLERATIONS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 const ADMISSION_FIELDS: [&str; 3] = ["priority", "preemptionPolicy", "tolerations"];
-/// A pod that a file on its node made is not the API's to change.
-const MIRROR: &str = "kubernetes.io/config.mirror";
 
 pub(crate) fn validate(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old == new {
@@ -48,7 +47,7 @@ fn validate_deadline(old: &Value, new: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// Of those that were there, only `tolerationSeconds` may change.
+/// In existing tolerations, only `tolerationSeconds` may change.
 fn validate_tolerations(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let after = items(new, "tolerations");
     let same = |a: &Value, b: &Value| {
@@ -77,14 +76,14 @@ fn validate_scheduling_gates(old: &Value, new: &Value, errors: &mut FieldErrors)
     }
 }
 
-/// A spec with what may change as in `new`, so that what may not can be compared.
+/// Copies the mutable fields from `new`, so that any remaining difference is forbidden.
 fn with_mutable_fields_of(spec: &Value, new: &Value) -> Value {
     let mut munged = spec.clone();
     let Some(members) = munged.as_object_mut() else { return munged };
     for member in ["activeDeadlineSeconds", "schedulingGates"] {
         members.remove(member);
     }
-    // A pod that waits at a gate may still be told where it may go.
+    // Node selector and affinity may change while the pod has scheduling gates.
     if !items(spec, "schedulingGates").is_empty() {
         for member in ["nodeSelector", "affinity"] {
             match new.get(member) {
@@ -113,7 +112,7 @@ fn with_mutable_fields_of(spec: &Value, new: &Value) -> Value {
     munged
 }
 
-/// What differs, a line each.
+/// Formats the differences for the error message.
 fn format_diff(before: &Value, after: &Value) -> String {
     let (Some(before), Some(after)) = (before.as_object(), after.as_object()) else { return String::new() };
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
@@ -125,9 +124,9 @@ fn format_diff(before: &Value, after: &Value) -> String {
     lines.concat()
 }
 
-/// `/ephemeralcontainers` only adds.
+/// `/ephemeralcontainers` may only add containers.
 pub(crate) fn validate_ephemeral_containers(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    if !old["metadata"]["annotations"][MIRROR].is_null() {
+    if is_mirror(old) {
         errors.forbidden("", "static pods do not support ephemeral containers");
         return;
     }
@@ -149,9 +148,9 @@ pub(crate) fn validate_ephemeral_containers(old: &Value, new: &Value, errors: &m
     }
 }
 
-/// `/resize` changes how much processor and memory containers may use, and nothing that would make another pod of it.
+/// `/resize` may change only the CPU and memory of containers.
 pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    if !old["metadata"]["annotations"][MIRROR].is_null() {
+    if is_mirror(old) {
         errors.forbidden("", "static pods cannot be resized");
         return;
     }
@@ -202,7 +201,7 @@ fn describe_container_list(list: &str) -> &'static str {
     if list == "containers" { "containers" } else { "initContainers" }
 }
 
-/// What a container was given stays given, if in another amount.
+/// A resize may change a request or limit, but not remove it.
 fn validate_not_removed(old: &Value, new: &Value, path: &str, errors: &mut FieldErrors) {
     for (part, what) in [("requests", "requests"), ("limits", "limits")] {
         let gone = ["cpu", "memory"].into_iter().any(|own| !old[part][own].is_null() && new[part][own].is_null());
@@ -213,7 +212,7 @@ fn validate_not_removed(old: &Value, new: &Value, path: &str, errors: &mut Field
     }
 }
 
-/// A spec without the amounts that may change.
+/// Returns the spec without the resizable values.
 fn without_resizable_fields(spec: &Value) -> Value {
     let mut spec = spec.clone();
     for list in ["containers", "initContainers"] {

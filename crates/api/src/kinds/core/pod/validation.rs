@@ -1,4 +1,4 @@
-//! What a pod and a pod template may say. It never asks whether a node could run it.
+//! Validates pod specs and pod templates.
 use crate::kinds::core::pod::{affinity, containers, os, security_context, volumes};
 use crate::validation::checks::{
     child_path, invalid_each, items, one_of, optional_name, optional_one_of, require_text, text, texts,
@@ -12,7 +12,7 @@ const NAMESERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
 const SEARCH_BYTES_MAX: usize = 2_048;
 
-/// The template of a workload, at `path`.
+/// Validates the pod template of a workload.
 pub(crate) fn validate_template(template: &Value, path: &str, errors: &mut FieldErrors) {
     let meta = &template["metadata"];
     labels::validate(meta, "labels", &format!("{path}.metadata.labels"), errors);
@@ -24,7 +24,7 @@ pub(crate) fn validate_template(template: &Value, path: &str, errors: &mut Field
     }
 }
 
-/// What holds of new pods alone.
+/// The checks that apply only on create.
 pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
     if !items(spec, "ephemeralContainers").is_empty() {
         errors.forbidden("spec.ephemeralContainers", "cannot be set on create");
@@ -90,7 +90,7 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     validate_scheduling_gates(spec, path, errors);
 }
 
-/// The claims that a pod names for its containers.
+/// Validates `spec.resourceClaims` and returns their names.
 fn validate_resource_claims<'a>(spec: &'a Value, path: &str, errors: &mut FieldErrors) -> BTreeSet<&'a str> {
     let mut seen = BTreeSet::new();
     for (index, claim) in items(spec, "resourceClaims").iter().enumerate() {
@@ -152,7 +152,7 @@ fn validate_dns_config(spec: &Value, path: &str, errors: &mut FieldErrors) {
         errors.invalid(child_path(&path, "searches"), &config["searches"], &detail);
     }
     for (index, search) in searches.into_iter().enumerate() {
-        // One that ends with a dot, or is one, or starts with an underscore, is a path too.
+        // A search path may end with a dot, be a single dot, or start with an underscore.
         let search = search.strip_suffix('.').unwrap_or(search).replace('_', "-");
         if !search.is_empty() && !search.starts_with('-') {
             let details = names::subdomain(&search);

@@ -1,4 +1,4 @@
-//! What a volume is made of, in pods and in PersistentVolumes. It never asks whether what a source names is there.
+//! Validates the volume sources of pods and PersistentVolumes.
 use crate::kinds::core::pod::environment;
 use crate::quantity::Quantity;
 use crate::validation::checks::{
@@ -9,7 +9,7 @@ use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Every source, in the order in which Kubernetes looks for them, and what it must say.
+/// The volume sources with their required fields, in the order in which Kubernetes checks them.
 const SOURCES: [(&str, &[&str]); 30] = [
     ("emptyDir", &[]),
     ("hostPath", &["path"]),
@@ -46,12 +46,12 @@ const HOST_PATHS: [&str; 8] =
     ["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
 const MODE_RANGE: &str = "must be a number between 0 and 0777 (octal), both inclusive";
 
-/// Whether a member of a volume is what it is made of.
+/// Whether a field name is a volume source.
 pub(crate) fn is_source(member: &str) -> bool {
     member == "local" || SOURCES.iter().any(|(source, _)| *source == member)
 }
 
-/// A volume of a pod: one source, and what it must say.
+/// Validates a pod's volume, which must have exactly one source.
 fn validate_volume(volume: &Value, path: &str, errors: &mut FieldErrors) {
     let mut found = 0;
     for (source, needed) in SOURCES.iter().filter(|(source, _)| volume[*source].is_object()) {
@@ -121,7 +121,7 @@ fn validate_mode(value: &Value, path: String, errors: &mut FieldErrors) {
     }
 }
 
-/// A source whose items become files.
+/// Validates a source whose items become files.
 fn validate_files(kind: &str, source: &Value, path: &str, errors: &mut FieldErrors) {
     validate_mode(&source["defaultMode"], child_path(path, "defaultMode"), errors);
     for (index, item) in items(source, "items").iter().enumerate() {
@@ -204,7 +204,7 @@ fn validate_token(token: &Value, path: &str, errors: &mut FieldErrors) {
     validate_file_path(text(token, "path"), &child_path(path, "path"), errors);
 }
 
-/// A path that stays below the volume it is in.
+/// Validates a file path, which must stay inside the volume.
 fn validate_file_path(file: &str, path: &str, errors: &mut FieldErrors) {
     if file.is_empty() {
         errors.required(path, "");
@@ -215,7 +215,7 @@ fn validate_file_path(file: &str, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// A relative path that does not climb.
+/// Checks that a path is relative and has no `..`.
 pub(crate) fn validate_descending_path(file: &str, path: &str, errors: &mut FieldErrors) {
     if file.starts_with('/') {
         errors.invalid_text(path, file, "must be a relative path");
@@ -229,7 +229,7 @@ fn validate_no_backsteps(file: &str, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// The source of a PersistentVolume, whose members stand beside the rest of its spec.
+/// Validates the source of a PersistentVolume, which is inlined in its spec.
 pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let mut found = 0;
     let durable = |source: &str| {
@@ -278,7 +278,7 @@ pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut 
     }
 }
 
-/// The names of a pod's volumes, which are its own.
+/// Validates a pod's volumes and returns their names, which must be unique.
 pub(crate) fn validate<'a>(spec: &'a Value, path: &str, errors: &mut FieldErrors) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
     for (index, volume) in items(spec, "volumes").iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Service. It gives no addresses: whether one is free is the allocator's to say.
+//! Validates Services. Allocation checks whether their addresses and ports are free.
 use crate::validation::checks::{
     duplicate_formatted, invalid_each, items, number, one_of, optional_name, optional_one_of, text, texts,
 };
@@ -55,7 +55,7 @@ pub(crate) fn validate(spec: &Value, errors: &mut FieldErrors) {
     validate_external_access(spec, kind, errors);
 }
 
-/// The families of its addresses.
+/// Validates `ipFamilies` and `clusterIPs`.
 fn validate_ip_families(spec: &Value, errors: &mut FieldErrors) {
     let (families, ips) = (texts(spec, "ipFamilies"), texts(spec, "clusterIPs"));
     for (index, family) in families.iter().enumerate() {
@@ -85,7 +85,7 @@ fn validate_ip_families(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// What a service has that is reached from outside, and another may not have.
+/// Validates the fields that only externally reachable Services may have.
 fn validate_external_access(spec: &Value, kind: &str, errors: &mut FieldErrors) {
     let balanced = kind == "LoadBalancer";
     let external = balanced || kind == "NodePort" || !items(spec, "externalIPs").is_empty();
@@ -175,7 +175,7 @@ fn validate_ports(ports: &[Value], errors: &mut FieldErrors) {
     }
 }
 
-/// A port as Kubernetes prints it, of which all but two members are left out.
+/// Formats a port as Kubernetes' error does, with only the protocol and one port number set.
 fn format_port(protocol: &str, member: &str, port: i64) -> String {
     let of = |name: &str| if name == member { port } else { 0 };
     format!(
@@ -201,7 +201,7 @@ fn validate_target_port(target: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// A node port needs a type that has them. A service whose type changes loses its ports on the way in, so only new ones count.
+/// Rejects node ports in a new ClusterIP Service. On a type change, they are removed before validation.
 pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
     if text(spec, "type") != "ClusterIP" {
         return;
@@ -211,7 +211,7 @@ pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// An address that was given stays. One that is not said is kept.
+/// An allocated cluster IP is immutable. An omitted one is kept.
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (before, after) = (text(old, "clusterIP"), text(new, "clusterIP"));
     let external = text(old, "type") == "ExternalName" || text(new, "type") == "ExternalName";
@@ -220,7 +220,7 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
     }
 }
 
-/// What a controller says of where an Ingress or a Service is reached from outside.
+/// Validates `status.loadBalancer` of an Ingress or Service.
 pub(crate) fn validate_load_balancer_status(status: &Value, errors: &mut FieldErrors) {
     for (index, way) in items(&status["loadBalancer"], "ingress").iter().enumerate() {
         let path = format!("status.loadBalancer.ingress[{index}]");

@@ -1,13 +1,13 @@
-//! Whatever is limited below `allOf` and its like must be said outside of it too.
+//! Checks that each field used inside `allOf`, `anyOf`, `oneOf` or `not` is also declared outside of them.
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
 pub(super) fn check(schema: &Value, path: &str, problems: &mut FieldErrors) {
-    logic(schema, schema, path, path, problems);
+    check_subschemas(schema, schema, path, path, problems);
 }
 
-/// `limits`: where values are limited, at `there`; `schema`: what the same place is by structure, at `path`.
-fn logic(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut FieldErrors) {
+/// `limits` is the subschema at `there`. `schema` is the structural schema of the same value, at `path`.
+fn check_subschemas(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut FieldErrors) {
     if limits["not"].is_object() {
         nested(&limits["not"], schema, path, &format!("{there}.not"), problems);
     }
@@ -19,18 +19,18 @@ fn logic(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut
 }
 
 fn nested(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut FieldErrors) {
-    logic(limits, schema, path, there, problems);
+    check_subschemas(limits, schema, path, there, problems);
     if limits["items"].is_object() {
         let (path, there) = (format!("{path}.items"), format!("{there}.items"));
-        place(&limits["items"], &schema["items"], &path, &there, problems);
+        check_declared(&limits["items"], &schema["items"], &path, &there, problems);
     }
     for (name, inner) in limits["properties"].as_object().into_iter().flatten() {
         let (path, there) = (format!("{path}.properties[{name}]"), format!("{there}.properties[{name}]"));
-        place(inner, &schema["properties"][name.as_str()], &path, &there, problems);
+        check_declared(inner, &schema["properties"][name.as_str()], &path, &there, problems);
     }
 }
 
-fn place(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut FieldErrors) {
+fn check_declared(limits: &Value, schema: &Value, path: &str, there: &str, problems: &mut FieldErrors) {
     if schema.is_null() {
         problems.required(path, &format!("because it is defined in {there}"));
     } else {

@@ -1,23 +1,23 @@
-//! Defaults of a schema: each must be what the schema allows where it stands, with nothing in it that would be pruned.
+//! Checks that each default is valid for its schema and has no unknown fields.
 use crate::schema::structural::check;
-use crate::schema::structural::node::Node;
+use crate::schema::structural::node::SchemaNode;
 use crate::schema::structural::prune;
 use crate::validation::errors::FieldErrors;
 
-pub(super) fn check(node: &Node, path: &str, problems: &mut FieldErrors) {
+pub(super) fn check(node: &SchemaNode, path: &str, problems: &mut FieldErrors) {
     if let Some(default) = &node.default {
         let at = format!("{path}.default");
-        let (mut pruned, mut gone) = (default.clone(), Vec::new());
-        prune::place(node, &mut pruned, &mut gone);
+        let (mut pruned, mut unknown) = (default.clone(), Vec::new());
+        prune::nested(node, &mut pruned, &mut unknown);
         if pruned != *default {
             problems.invalid(at.as_str(), default, "must not have unknown fields");
         }
-        check::place(node, default, &at, problems);
+        check::at_path(node, default, &at, problems);
     }
     if let Some(inner) = &node.items {
         check(inner, &format!("{path}.items"), problems);
     }
-    // Nothing is followed into additionalProperties, as in Kubernetes.
+    // Like Kubernetes, do not descend into additionalProperties.
     for (name, inner) in &node.properties {
         check(inner, &format!("{path}.properties[{name}]"), problems);
     }

@@ -1,17 +1,17 @@
-//! Schemas below `allOf`, `anyOf`, `oneOf` and `not`: they limit values, and say nothing of what an object is made of.
+//! Checks that schemas inside `allOf`, `anyOf`, `oneOf` and `not` only constrain values and declare no structure.
 use crate::schema::structural::node::pattern;
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
-/// Where a schema stands.
+/// The position of a schema in its parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Level {
+pub(super) enum SchemaPosition {
     Root,
     Item,
     Field,
 }
 
-impl Level {
+impl SchemaPosition {
     pub(super) fn typeless(self) -> &'static str {
         match self {
             Self::Root => "must not be empty at the root",
@@ -21,7 +21,7 @@ impl Level {
     }
 }
 
-/// Members that are structure, and what is said where they may not be.
+/// The forbidden keywords, each with its error message.
 const STRUCTURE: [(&str, &str); 11] = [
     ("type", "must be empty to be structural"),
     ("additionalProperties", "must be undefined to be structural"),
@@ -37,19 +37,19 @@ const STRUCTURE: [(&str, &str); 11] = [
 ];
 const UNDEFINED: [&str; 2] = ["x-kubernetes-list-type", "x-kubernetes-map-type"];
 
-/// What limits the values of a structural schema.
+/// Checks the value constraints of a structural schema.
 pub(super) fn values(schema: &Value, path: &str, problems: &mut FieldErrors) {
-    // The two forms in which the types of an int-or-string may be said again.
-    let pair = either(&schema["anyOf"]);
-    let first = either(&schema["allOf"][0]["anyOf"]);
-    logic(schema, path, pair, first, problems);
+    // An int-or-string may repeat its types in these two forms.
+    let pair = is_int_or_string(&schema["anyOf"]);
+    let first = is_int_or_string(&schema["allOf"][0]["anyOf"]);
+    check_subschemas(schema, path, pair, first, problems);
 }
 
-fn either(any_of: &Value) -> bool {
+fn is_int_or_string(any_of: &Value) -> bool {
     *any_of == json!([{"type": "integer"}, {"type": "string"}])
 }
 
-fn logic(schema: &Value, path: &str, pair: bool, first: bool, problems: &mut FieldErrors) {
+fn check_subschemas(schema: &Value, path: &str, pair: bool, first: bool, problems: &mut FieldErrors) {
     for member in ["anyOf", "allOf", "oneOf"] {
         if member == "anyOf" && pair {
             continue;
@@ -71,7 +71,7 @@ fn logic(schema: &Value, path: &str, pair: bool, first: bool, problems: &mut Fie
 }
 
 fn nested(schema: &Value, path: &str, pair: bool, problems: &mut FieldErrors) {
-    logic(schema, path, pair, false, problems);
+    check_subschemas(schema, path, pair, false, problems);
     if schema["items"].is_object() {
         nested(&schema["items"], &format!("{path}.items"), false, problems);
     }
@@ -79,12 +79,12 @@ fn nested(schema: &Value, path: &str, pair: bool, problems: &mut FieldErrors) {
         nested(inner, &format!("{path}.properties[{name}]"), false, problems);
     }
     for (member, why) in STRUCTURE {
-        if said(&schema[member]) {
+        if is_set(&schema[member]) {
             problems.forbidden(format!("{path}.{member}"), why);
         }
     }
     for member in UNDEFINED {
-        if said(&schema[member]) {
+        if is_set(&schema[member]) {
             problems.forbidden(format!("{path}.{member}"), "must be undefined to be structural");
         }
     }
@@ -93,7 +93,7 @@ fn nested(schema: &Value, path: &str, pair: bool, problems: &mut FieldErrors) {
     }
 }
 
-fn said(value: &Value) -> bool {
+fn is_set(value: &Value) -> bool {
     !matches!(value, Value::Null | Value::Bool(false))
         && value.as_str() != Some("")
         && value.as_array().is_none_or(|list| !list.is_empty())

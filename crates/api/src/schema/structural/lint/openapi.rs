@@ -1,27 +1,27 @@
-//! What Kubernetes takes of OpenAPI v3, and how its own extensions go together.
+//! Checks that a schema uses only the supported parts of OpenAPI v3, and consistent `x-kubernetes-*` extensions.
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
 const META: [&str; 3] = ["metadata", "kind", "apiVersion"];
 
-/// What is said of a place by where it stands.
+/// The restrictions that a schema inherits from its parents.
 #[derive(Clone, Copy)]
-struct Around<'a> {
+struct Restrictions<'a> {
     root: bool,
     /// Inside `metadata`, `kind` or `apiVersion` of an object.
     meta: bool,
-    /// Why no default may stand here.
+    /// The reason why defaults are forbidden here, if they are.
     no_default: Option<&'a str>,
 }
 
 pub(super) fn check(schema: &Value, path: &str, problems: &mut FieldErrors) {
-    place(schema, Around { root: true, meta: false, no_default: None }, path, problems);
+    check_schema(schema, Restrictions { root: true, meta: false, no_default: None }, path, problems);
 }
 
-fn place(schema: &Value, around: Around<'_>, path: &str, problems: &mut FieldErrors) {
-    standard(schema, around, path, problems);
-    let inner = Around { root: false, ..around };
+fn check_schema(schema: &Value, restrictions: Restrictions<'_>, path: &str, problems: &mut FieldErrors) {
+    check_unsupported(schema, restrictions, path, problems);
+    let inner = Restrictions { root: false, ..restrictions };
     let additional = &schema["additionalProperties"];
     if additional.is_object() || additional.is_boolean() {
         let some = schema["properties"].as_object().is_some_and(|members| !members.is_empty());
@@ -29,39 +29,39 @@ fn place(schema: &Value, around: Around<'_>, path: &str, problems: &mut FieldErr
             let why = "additionalProperties and properties are mutual exclusive";
             problems.forbidden(format!("{path}.additionalProperties"), why);
         }
-        let why = around.meta.then_some("inside additionalProperties applying to object metadata");
-        let inner = Around { no_default: why.or(around.no_default), ..inner };
-        place(additional, inner, &format!("{path}.additionalProperties"), problems);
+        let why = restrictions.meta.then_some("inside additionalProperties applying to object metadata");
+        let inner = Restrictions { no_default: why.or(restrictions.no_default), ..inner };
+        check_schema(additional, inner, &format!("{path}.additionalProperties"), problems);
     }
-    let object = around.root || schema["x-kubernetes-embedded-resource"] == true;
+    let object = restrictions.root || schema["x-kubernetes-embedded-resource"] == true;
     for (name, member) in schema["properties"].as_object().into_iter().flatten() {
         let meta = object && META.contains(&name.as_str());
         let why = format!("in top-level {name}");
-        let no_default = if meta && around.root { Some(why.as_str()) } else { around.no_default };
-        let inner = Around { meta: around.meta || meta, no_default, ..inner };
-        place(member, inner, &format!("{path}.properties[{name}]"), problems);
+        let no_default = if meta && restrictions.root { Some(why.as_str()) } else { restrictions.no_default };
+        let inner = Restrictions { meta: restrictions.meta || meta, no_default, ..inner };
+        check_schema(member, inner, &format!("{path}.properties[{name}]"), problems);
     }
     if schema["not"].is_object() {
-        place(&schema["not"], inner, &format!("{path}.not"), problems);
+        check_schema(&schema["not"], inner, &format!("{path}.not"), problems);
     }
     for member in ["allOf", "oneOf", "anyOf"] {
         for (at, part) in schema[member].as_array().into_iter().flatten().enumerate() {
-            place(part, inner, &format!("{path}.{member}[{at}]"), problems);
+            check_schema(part, inner, &format!("{path}.{member}[{at}]"), problems);
         }
     }
     if schema["items"].is_object() {
-        place(&schema["items"], inner, &format!("{path}.items"), problems);
+        check_schema(&schema["items"], inner, &format!("{path}.items"), problems);
     }
     extensions(schema, path, problems);
 }
 
-/// What OpenAPI has and Kubernetes does not take.
-fn standard(schema: &Value, around: Around<'_>, path: &str, problems: &mut FieldErrors) {
+/// Rejects OpenAPI features that Kubernetes does not support.
+fn check_unsupported(schema: &Value, restrictions: Restrictions<'_>, path: &str, problems: &mut FieldErrors) {
     let kind = schema["type"].as_str().unwrap_or_default();
     if !kind.is_empty() && !TYPES.contains(&kind) {
         problems.unsupported(format!("{path}.type"), &schema["type"], &TYPES);
     }
-    if let (Some(why), false) = (around.no_default, schema["default"].is_null()) {
+    if let (Some(why), false) = (restrictions.no_default, schema["default"].is_null()) {
         problems.forbidden(format!("{path}.default"), &format!("must not be set {why}"));
     }
     for member in ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"] {
@@ -76,7 +76,7 @@ fn standard(schema: &Value, around: Around<'_>, path: &str, problems: &mut Field
     if schema["items"].is_array() {
         problems.forbidden(format!("{path}.items"), "items must be a schema object and not an array");
     }
-    if around.meta && schema["x-kubernetes-embedded-resource"] == true {
+    if restrictions.meta && schema["x-kubernetes-embedded-resource"] == true {
         let why = "must not be used inside of resource meta";
         problems.forbidden(format!("{path}.x-kubernetes-embedded-resource"), why);
     }
@@ -108,10 +108,10 @@ fn extensions(schema: &Value, path: &str, problems: &mut FieldErrors) {
         }
     }
     lists(schema, path, problems);
-    // The door of CEL: rules (`x-kubernetes-validations`) will be read, compiled and costed here, and evaluated beside `check`.
+    // CEL rules (`x-kubernetes-validations`) are not compiled or checked yet.
 }
 
-/// Lists whose items are told apart.
+/// Checks lists of the types `set` and `map`.
 fn lists(schema: &Value, path: &str, problems: &mut FieldErrors) {
     let (kind, items) = (schema["x-kubernetes-list-type"].as_str(), &schema["items"]);
     let keys: Vec<&str> =

@@ -1,8 +1,8 @@
-//! What the root of a schema may say.
+//! Checks the keywords at the root of a schema.
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
-/// Members at the root of a schema whose version has a status subresource, by their names in Go, which is how they are told.
+/// The keywords allowed at the root if the version has a status subresource, with their Go names for the error message.
 const ALLOWED: [(&str, &str); 22] = [
     ("description", "Description"),
     ("type", "Type"),

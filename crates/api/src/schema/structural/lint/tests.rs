@@ -1,4 +1,4 @@
-//! What is said of schemas, a row a rule.
+//! Tests of CRD schema validation, with one row per rule.
 use super::lint;
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ fn told(schema: &Value, status: bool) -> Vec<String> {
     problems.causes.into_iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
 }
 
-/// A schema whose property `a` is this.
+/// Builds a schema with the single property `a`.
 fn with(a: &Value) -> Value {
     json!({"type": "object", "properties": {"a": a}})
 }
@@ -150,7 +150,7 @@ fn every_rule_of_the_root() {
     ] {
         assert_eq!(told(&schema, status), want, "{schema}");
     }
-    // Only what the root limits is looked for, as in Kubernetes.
+    // As in Kubernetes, completeness is checked only for subschemas of the root.
     let limits = json!([{"required": ["b"]}, {"properties": {"c": {"minimum": 1}}}]);
     assert_eq!(
         told(&json!({"type": "object", "oneOf": limits}), false),

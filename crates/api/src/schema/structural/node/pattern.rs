@@ -1,23 +1,24 @@
-//! Patterns as Kubernetes reads them (RE2): `\d`, `\w`, `\s` and `\b` are of ASCII alone, and a class has no operators.
+//! Compiles patterns with the RE2 syntax that Kubernetes uses: `\d`, `\w`, `\s` and `\b` are ASCII-only, and character
+//! classes have no set operators.
 use regex::{Regex, RegexBuilder};
 
 /// Bytes a compiled pattern may take.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// # Errors
-/// Why it is no pattern.
+/// If the pattern is invalid or too large.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
-    RegexBuilder::new(&translated(pattern)).size_limit(PATTERN_BYTES_MAX).build().map_err(|why| {
+    RegexBuilder::new(&translate_re2(pattern)).size_limit(PATTERN_BYTES_MAX).build().map_err(|why| {
         let why = why.to_string();
         let last = why.lines().last().unwrap_or_default();
         format!("error parsing regexp: {}: `{pattern}`", last.trim_start_matches("error: "))
     })
 }
 
-fn translated(pattern: &str) -> String {
+fn translate_re2(pattern: &str) -> String {
     let mut out = String::with_capacity(pattern.len() + 16);
     let mut rest = pattern.chars().peekable();
-    // Inside a class, and how many characters of it were seen.
+    // Inside a character class: the number of its characters read so far.
     let mut class: Option<usize> = None;
     while let Some(one) = rest.next() {
         let first = class == Some(0);
@@ -47,7 +48,7 @@ fn translated(pattern: &str) -> String {
             }
             ('[', Some(_)) if rest.peek() == Some(&':') => {
                 out.push('[');
-                // `[:alpha:]` is taken over to its end.
+                // Copy a named class such as `[:alpha:]` unchanged.
                 let mut before = ' ';
                 for inner in rest.by_ref() {
                     out.push(inner);

@@ -1,17 +1,17 @@
-//! Strategic merge patch against a slow model of what Kubernetes documents, and patches made of two objects, as `kubectl apply` makes
-//! them: applied to the first, such a patch gives the second.
+//! Compares strategic merge patch with a simple model of Kubernetes' documentation. Also checks that the diff of two
+//! objects, computed as `kubectl apply` does, turns the first into the second.
 use api::patch::strategic::apply;
 use api::schema::structure::message;
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// What the model knows of a place.
+/// The patch strategy of a field in the model.
 #[derive(Clone, Copy, PartialEq)]
-enum How {
+enum PatchStrategy {
     /// One value, or a list that is replaced.
     Whole,
-    /// Members merge; `$retainKeys` may stand here.
+    /// Fields merge. The flag allows `$retainKeys`.
     Map(bool),
     /// Items merge by `name`.
     Named(bool),
@@ -19,14 +19,14 @@ enum How {
     Set,
 }
 
-fn how(name: &str) -> How {
+fn how(name: &str) -> PatchStrategy {
     match name {
-        "strategy" => How::Map(true),
-        "containers" | "env" => How::Named(false),
-        "volumes" => How::Named(true),
-        "finalizers" => How::Set,
-        "tolerations" | "command" => How::Whole,
-        _ => How::Map(false),
+        "strategy" => PatchStrategy::Map(true),
+        "containers" | "env" => PatchStrategy::Named(false),
+        "volumes" => PatchStrategy::Named(true),
+        "finalizers" => PatchStrategy::Set,
+        "tolerations" | "command" => PatchStrategy::Whole,
+        _ => PatchStrategy::Map(false),
     }
 }
 
@@ -42,7 +42,7 @@ fn directive(name: &str) -> bool {
     name.starts_with('$')
 }
 
-/// What a patch adds where nothing was.
+/// Returns the value that a patch adds for a missing field.
 fn plain(value: &Value) -> Value {
     match value {
         Value::Object(members) => {
@@ -54,7 +54,7 @@ fn plain(value: &Value) -> Value {
     }
 }
 
-/// The model: the members of `old` after `patch`, in which the order of merged lists is not looked at.
+/// The model: applies `patch` to `old`, ignoring the order of merged lists.
 fn merged(old: &Map<String, Value>, patch: &Map<String, Value>) -> Value {
     match patch.get("$patch").and_then(Value::as_str) {
         Some("replace") => return plain(&Value::Object(patch.clone())),
@@ -72,8 +72,8 @@ fn merged(old: &Map<String, Value>, patch: &Map<String, Value>) -> Value {
                 continue;
             }
             (Some(old), value) if old.is_object() && value.is_object() => merged(object(old), object(value)),
-            (Some(old), value) if how(name) == How::Set => union(list(old), list(value)),
-            (Some(old), value) if matches!(how(name), How::Named(_)) => named(list(old), list(value)),
+            (Some(old), value) if how(name) == PatchStrategy::Set => union(list(old), list(value)),
+            (Some(old), value) if matches!(how(name), PatchStrategy::Named(_)) => named(list(old), list(value)),
             (_, value) => plain(value),
         };
         new.insert(name.clone(), value);
@@ -110,7 +110,7 @@ fn named(old: &[Value], patch: &[Value]) -> Value {
     all.into()
 }
 
-/// With merged lists sorted.
+/// Sorts all merged lists, for comparison.
 fn unordered(name: &str, value: &Value) -> Value {
     match value {
         Value::Object(members) => {
@@ -118,7 +118,7 @@ fn unordered(name: &str, value: &Value) -> Value {
         }
         Value::Array(items) => {
             let mut items: Vec<Value> = items.iter().map(|item| unordered("", item)).collect();
-            if matches!(how(name), How::Named(_) | How::Set) {
+            if matches!(how(name), PatchStrategy::Named(_) | PatchStrategy::Set) {
                 items.sort_by_key(|item| item.get("name").unwrap_or(item).to_string());
             }
             items.into()
@@ -127,16 +127,16 @@ fn unordered(name: &str, value: &Value) -> Value {
     }
 }
 
-/// The patch from `old` to `new`. Where `$retainKeys` stands, a member that is gone has its null all the same, as kubectl writes it.
+/// Computes the patch from `old` to `new`. Like kubectl, it writes null for a removed field even next to `$retainKeys`.
 fn difference(old: &Map<String, Value>, new: &Map<String, Value>, retains: bool) -> Map<String, Value> {
     let mut patch = Map::new();
     for (name, after) in new {
         match old.get(name) {
             Some(before) if before == after => {}
             Some(before) => match how(name) {
-                How::Named(retains) => lists(name, list(before), list(after), retains, &mut patch),
-                How::Set => sets(name, list(before), list(after), &mut patch),
-                How::Map(retains) if before.is_object() && after.is_object() => {
+                PatchStrategy::Named(retains) => lists(name, list(before), list(after), retains, &mut patch),
+                PatchStrategy::Set => sets(name, list(before), list(after), &mut patch),
+                PatchStrategy::Map(retains) if before.is_object() && after.is_object() => {
                     patch.insert(name.clone(), difference(object(before), object(after), retains).into());
                 }
                 _ => drop(patch.insert(name.clone(), after.clone())),
@@ -193,7 +193,7 @@ fn word() -> impl Strategy<Value = Value> {
     prop_oneof![Just(json!("x")), Just(json!("y")), Just(json!("z"))]
 }
 
-/// An object of some of these members; with `nulls`, some are null.
+/// Generates an object with some of these fields. With `nulls`, some are null.
 fn members(all: Vec<(&'static str, BoxedStrategy<Value>)>, nulls: bool) -> BoxedStrategy<Map<String, Value>> {
     let each: Vec<_> = all
         .into_iter()
@@ -206,7 +206,7 @@ fn members(all: Vec<(&'static str, BoxedStrategy<Value>)>, nulls: bool) -> Boxed
     each.prop_map(|members| members.into_iter().flatten().collect()).boxed()
 }
 
-/// A list of items with names, each once.
+/// Generates a list of items with unique names.
 fn items(inner: BoxedStrategy<Map<String, Value>>) -> BoxedStrategy<Value> {
     let names = Just(vec!["a", "b", "c", "d"]).prop_shuffle();
     (names, proptest::collection::vec(inner, 0..4))
@@ -263,18 +263,18 @@ fn deployment(nulls: bool) -> impl Strategy<Value = Value> {
         })
 }
 
-/// Numbers, one after the other.
-struct Draw(u64);
+/// A pseudo-random number generator.
+struct Random(u64);
 
-impl Draw {
+impl Random {
     fn below(&mut self, count: u64) -> u64 {
         self.0 = self.0.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
         (self.0 >> 33) % count
     }
 }
 
-/// A patch with directives, drawn in the order of the walk.
-fn directed(name: &str, value: Value, draw: &mut Draw) -> Value {
+/// Adds random directives to a patch.
+fn directed(name: &str, value: Value, draw: &mut Random) -> Value {
     match value {
         Value::Object(members) => {
             let choice = draw.below(12);
@@ -282,12 +282,12 @@ fn directed(name: &str, value: Value, draw: &mut Draw) -> Value {
             for (name, value) in members {
                 let order = draw.below(3) == 0;
                 let value = directed(&name, value, draw);
-                if order && value.is_array() && matches!(how(&name), How::Named(_) | How::Set) {
+                if order && value.is_array() && matches!(how(&name), PatchStrategy::Named(_) | PatchStrategy::Set) {
                     new.insert(format!("$setElementOrder/{name}"), ordered(&value));
                 }
-                // To add and to delete the same means nothing.
+                // Adding and deleting the same item is undefined.
                 let free = value.as_array().is_some_and(|items| !items.contains(&json!("f")));
-                if how(&name) == How::Set && free && draw.below(2) == 0 {
+                if how(&name) == PatchStrategy::Set && free && draw.below(2) == 0 {
                     new.insert(format!("$deleteFromPrimitiveList/{name}"), json!(["f"]));
                 }
                 new.insert(name, value);
@@ -304,7 +304,7 @@ fn directed(name: &str, value: Value, draw: &mut Draw) -> Value {
             }
             Value::Object(new)
         }
-        Value::Array(items) if matches!(how(name), How::Named(_)) => {
+        Value::Array(items) if matches!(how(name), PatchStrategy::Named(_)) => {
             let items = items.into_iter().map(|item| {
                 let gone = draw.below(5) == 0;
                 let mut item = directed("", item, draw);
@@ -341,7 +341,7 @@ fn patched(old: &Value, patch: &Value) -> Value {
     apply(message, old, patch).unwrap_or_else(|why| panic!("{why:?}: {patch}"))
 }
 
-/// What `order` names stands in its order, and what it does not name in the order of the live list.
+/// Asserts that items named by `$setElementOrder` have that order, and that the others keep the live order.
 fn order_holds(old: &Value, patch: &Value, new: &Value) {
     let (Some(patch), Some(new)) = (patch.as_object(), new.as_object()) else { return };
     for (name, after) in new {
@@ -374,7 +374,7 @@ proptest! {
 
     #[test]
     fn it_does_what_the_model_does(old in deployment(false), patch in deployment(true), bits in any::<u64>()) {
-        let patch = directed("", patch, &mut Draw(bits));
+        let patch = directed("", patch, &mut Random(bits));
         let (new, model) = (patched(&old, &patch), merged(object(&old), object(&patch)));
         prop_assert_eq!(unordered("", &new), unordered("", &model), "{}", patch);
         order_holds(&old, &patch, &new);

@@ -1,5 +1,5 @@
-//! Server-side apply against a slow model: what is there and who owns it are sets of places. Several appliers and one who updates,
-//! on a built-in kind and on a custom one of the same shape.
+//! Compares server-side apply with a simple model in which content and ownership are sets of fields. Several appliers
+//! and one updater write to a built-in kind and to a custom kind of the same shape.
 use api::kind::Kind;
 use api::server_side_apply::field_set::FieldSet;
 use api::server_side_apply::schema_path::SchemaPath;
@@ -8,21 +8,21 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where the kinds of places stand in an object.
+/// The JSON pointers of the modeled fields in one kind.
 struct Shape {
     kind: Kind,
-    /// Two texts,
+    /// Two strings.
     texts: [&'static str; 2],
-    /// a map of texts,
+    /// A map of strings.
     map: &'static str,
-    /// a list of items with names, which have two texts each,
+    /// A list keyed by name, whose items have two strings.
     items: &'static str,
     of_item: [&'static str; 2],
-    /// a list that is a set,
+    /// A list of type `set`.
     set: &'static str,
-    /// and a list that has one owner.
+    /// An atomic list.
     whole: &'static str,
-    /// What stands in that.
+    /// Builds the content of the atomic list.
     one: fn(&str) -> Value,
 }
 
@@ -60,10 +60,10 @@ fn custom() -> Shape {
     Shape { kind, texts, map, items, of_item, set: "/spec/set", whole: "/spec/whole", one }
 }
 
-/// Places and what stands there: `t0`, `t1`, `m:x`, `i:n` (an item), `i:n:0` (a text of it), `s:x`, `w`.
-type Places = BTreeMap<String, String>;
+/// The model's fields and their values: `t0`, `t1`, `m:x`, `i:n` (an item), `i:n:0` (a string in it), `s:x`, `w`.
+type Fields = BTreeMap<String, String>;
 
-/// Puts a value at a pointer whose parts may not be there.
+/// Sets the value at a pointer, creating missing parents.
 fn put(object: &mut Value, pointer: &str, value: Value) {
     let at = pointer[1..].split('/').fold(object, |at, part| &mut at[part]);
     *at = value;
@@ -77,10 +77,10 @@ fn push(object: &mut Value, pointer: &str, item: Value) {
     }
 }
 
-fn built(shape: &Shape, places: &Places) -> Value {
+fn built(shape: &Shape, paths: &Fields) -> Value {
     let mut object =
         json!({"apiVersion": shape.kind.api_version(), "kind": &*shape.kind.kind, "metadata": {"name": "x"}});
-    for (place, value) in places {
+    for (place, value) in paths {
         match place.split(':').collect::<Vec<_>>()[..] {
             ["t0"] => put(&mut object, shape.texts[0], json!(value)),
             ["t1"] => put(&mut object, shape.texts[1], json!(value)),
@@ -90,7 +90,7 @@ fn built(shape: &Shape, places: &Places) -> Value {
             ["i", name] => {
                 let mut item = json!({"name": name});
                 for (at, member) in shape.of_item.iter().enumerate() {
-                    if let Some(value) = places.get(&format!("i:{name}:{at}")) {
+                    if let Some(value) = paths.get(&format!("i:{name}:{at}")) {
                         item[member] = json!(value);
                     }
                 }
@@ -102,29 +102,29 @@ fn built(shape: &Shape, places: &Places) -> Value {
     object
 }
 
-fn read(shape: &Shape, object: &Value) -> Places {
+fn read(shape: &Shape, object: &Value) -> Fields {
     let text = |value: &Value| value.as_str().expect("a text").to_owned();
     let list = |pointer: &str| object.pointer(pointer).and_then(Value::as_array).cloned().unwrap_or_default();
-    let mut places = Places::new();
+    let mut paths = Fields::new();
     for (at, pointer) in shape.texts.iter().enumerate() {
-        places.extend(object.pointer(pointer).map(|value| (format!("t{at}"), text(value))));
+        paths.extend(object.pointer(pointer).map(|value| (format!("t{at}"), text(value))));
     }
     let map = object.pointer(shape.map).and_then(Value::as_object).into_iter().flatten();
-    places.extend(map.map(|(key, value)| (format!("m:{key}"), text(value))));
-    places.extend(list(shape.set).iter().map(|item| (format!("s:{}", text(item)), String::new())));
+    paths.extend(map.map(|(key, value)| (format!("m:{key}"), text(value))));
+    paths.extend(list(shape.set).iter().map(|item| (format!("s:{}", text(item)), String::new())));
     for item in list(shape.items) {
         let name = text(&item["name"]);
         for (at, member) in shape.of_item.iter().enumerate() {
-            places.extend(item.get(*member).map(|value| (format!("i:{name}:{at}"), text(value))));
+            paths.extend(item.get(*member).map(|value| (format!("i:{name}:{at}"), text(value))));
         }
-        assert!(places.insert(format!("i:{name}"), String::new()).is_none(), "an item is there twice");
+        assert!(paths.insert(format!("i:{name}"), String::new()).is_none(), "an item is there twice");
     }
     let whole = list(shape.whole);
-    places.extend(whole.first().map(|item| ("w".to_owned(), text(item.get("key").unwrap_or(item)))));
-    places
+    paths.extend(whole.first().map(|item| ("w".to_owned(), text(item.get("key").unwrap_or(item)))));
+    paths
 }
 
-/// The places that a `fieldsV1` names.
+/// Returns the model's fields in a `fieldsV1`.
 fn owned(shape: &Shape, fields: &Value) -> BTreeSet<String> {
     assert_eq!(FieldSet::read(fields).to_value(), *fields, "it reads back");
     let at = |pointer: &str| {
@@ -133,61 +133,61 @@ fn owned(shape: &Shape, fields: &Value) -> BTreeSet<String> {
     };
     let below = |pointer: &str| at(pointer).and_then(Value::as_object).cloned().unwrap_or_default();
     let quoted = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
-    let mut places = BTreeSet::new();
-    places.extend(shape.texts.iter().enumerate().filter(|(_, path)| at(path).is_some()).map(|(n, _)| format!("t{n}")));
-    places.extend(below(shape.map).keys().filter_map(|key| Some(format!("m:{}", key.strip_prefix("f:")?))));
+    let mut paths = BTreeSet::new();
+    paths.extend(shape.texts.iter().enumerate().filter(|(_, path)| at(path).is_some()).map(|(n, _)| format!("t{n}")));
+    paths.extend(below(shape.map).keys().filter_map(|key| Some(format!("m:{}", key.strip_prefix("f:")?))));
     let items = below(shape.set);
     let items = items.keys().filter_map(|key| key.strip_prefix("v:"));
-    places.extend(items.map(|item| format!("s:{}", quoted(item).as_str().expect("a text"))));
-    places.extend(at(shape.whole).map(|_| "w".to_owned()));
+    paths.extend(items.map(|item| format!("s:{}", quoted(item).as_str().expect("a text"))));
+    paths.extend(at(shape.whole).map(|_| "w".to_owned()));
     for (key, below) in below(shape.items) {
         let Some(key) = key.strip_prefix("k:") else { continue };
         let name = quoted(key)["name"].as_str().expect("a name").to_owned();
         assert!(below.get(".").is_some() && below.get("f:name").is_some(), "who owns an item owns its name: {below}");
         let texts = shape.of_item.iter().enumerate();
-        places.extend(
+        paths.extend(
             texts
                 .filter(|(_, member)| below.get(format!("f:{member}")).is_some())
                 .map(|(at, _)| format!("i:{name}:{at}")),
         );
-        places.insert(format!("i:{name}"));
+        paths.insert(format!("i:{name}"));
     }
-    places
+    paths
 }
 
-/// Who owns what was there when nobody owned anything.
+/// The manager of the fields that existed before tracking began.
 const BEFORE: &str = "before-first-apply";
 
 /// The model.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct World {
-    live: Places,
+struct Model {
+    live: Fields,
     owned: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl World {
+impl Model {
     fn others_own(&self, own: &str, place: &str) -> Vec<String> {
-        let others = self.owned.iter().filter(|(name, places)| *name != own && places.contains(place));
+        let others = self.owned.iter().filter(|(name, paths)| *name != own && paths.contains(place));
         others.map(|(name, _)| name.clone()).collect()
     }
 
-    /// What stands at these places is another's no more, except who did it.
+    /// Removes the changed fields from all managers except `own`.
     fn taken(&mut self, own: &str, changed: &BTreeSet<String>) {
         let live = self.live.clone();
-        for (name, places) in &mut self.owned {
-            places.retain(|place| live.contains_key(place) && (name == own || !changed.contains(place)));
+        for (name, paths) in &mut self.owned {
+            paths.retain(|place| live.contains_key(place) && (name == own || !changed.contains(place)));
         }
     }
 
     fn settle(&mut self) {
-        self.owned.retain(|_, places| !places.is_empty());
+        self.owned.retain(|_, paths| !paths.is_empty());
     }
 
-    /// The names of those who object, once for each place: then nothing has changed.
-    fn apply(&mut self, own: &str, config: &Places, force: bool) -> Result<(), Vec<String>> {
+    /// On conflict, changes nothing and returns the conflicting managers, once per field.
+    fn apply(&mut self, own: &str, config: &Fields, force: bool) -> Result<(), Vec<String>> {
         let mut after = self.clone();
         if after.owned.is_empty() {
-            // What nobody owns is not to go with whoever applies first.
+            // The first applier must not become able to prune untracked fields.
             after.owned.insert(BEFORE.to_owned(), after.live.keys().cloned().collect());
         }
         after.applied(own, config, force)?;
@@ -195,7 +195,7 @@ impl World {
         Ok(())
     }
 
-    fn applied(&mut self, own: &str, config: &Places, force: bool) -> Result<(), Vec<String>> {
+    fn applied(&mut self, own: &str, config: &Fields, force: bool) -> Result<(), Vec<String>> {
         let differs = |place: &&String| self.live.get(*place).is_some_and(|value| config[*place] != *value);
         let changed: BTreeSet<String> = config.keys().filter(differs).cloned().collect();
         let conflicts: Vec<String> = changed.iter().flat_map(|place| self.others_own(own, place)).collect();
@@ -206,7 +206,7 @@ impl World {
         self.live.extend(config.clone());
         for place in last.iter().filter(|place| !config.contains_key(*place)) {
             if self.others_own(own, place).is_empty() {
-                // An item goes with all that is in it.
+                // Removing an item removes its fields too.
                 let inside = format!("{place}:");
                 self.live.retain(|other, _| other != place && !(place.starts_with("i:") && other.starts_with(&inside)));
             }
@@ -234,26 +234,27 @@ impl World {
 }
 
 #[derive(Clone, Debug)]
-enum Deed {
-    Apply { own: usize, config: Places, force: bool },
+enum Operation {
+    Apply { own: usize, config: Fields, force: bool },
     Update { place: &'static str, value: Option<String> },
 }
 
-fn deeds() -> impl Strategy<Value = Vec<Deed>> {
+fn operations() -> impl Strategy<Value = Vec<Operation>> {
     const ALL: [&str; 13] =
         ["t0", "t1", "m:x", "m:y", "i:n", "i:n:0", "i:n:1", "i:o", "i:o:0", "s:x", "s:y", "s:z", "w"];
     let text = || prop_oneof![Just("x".to_owned()), Just("y".to_owned())];
     let config = proptest::collection::vec(proptest::option::of(text()), ALL.len()).prop_map(|values| {
-        let said: Places =
+        let said: Fields =
             ALL.iter().zip(values).filter_map(|(place, value)| Some(((*place).to_owned(), value?))).collect();
         let has = |place: &str| place.len() < 4 || said.contains_key(&place[..3]);
         let bare = |place: &str| place.starts_with("s:") || (place.starts_with("i:") && place.len() == 3);
         let each = said.iter().filter(|(place, _)| has(place));
         each.map(|(place, value)| (place.clone(), if bare(place) { String::new() } else { value.clone() })).collect()
     });
-    let apply = (0..3_usize, config, any::<bool>()).prop_map(|(own, config, force)| Deed::Apply { own, config, force });
+    let apply =
+        (0..3_usize, config, any::<bool>()).prop_map(|(own, config, force)| Operation::Apply { own, config, force });
     let place = prop_oneof![Just("t0"), Just("t1"), Just("m:x"), Just("w")];
-    let update = (place, proptest::option::of(text())).prop_map(|(place, value)| Deed::Update { place, value });
+    let update = (place, proptest::option::of(text())).prop_map(|(place, value)| Operation::Update { place, value });
     proptest::collection::vec(prop_oneof![3 => apply, 1 => update], 1..12)
 }
 
@@ -261,25 +262,25 @@ fn writer<'a>(name: &'a str, version: &'a str, force: bool) -> FieldManager<'a> 
     FieldManager { name, api_version: version, subresource: "", time: "2026-01-01T00:00:00Z", force }
 }
 
-/// What the object says of itself.
-fn seen(shape: &Shape, object: &Value) -> World {
+/// Converts a real object to the model.
+fn seen(shape: &Shape, object: &Value) -> Model {
     let managers = object["metadata"]["managedFields"].as_array().into_iter().flatten();
     let owned = managers.map(|entry| {
         assert_eq!(entry["operation"] == "Update", entry["manager"] == "updater" || entry["manager"] == BEFORE);
         (entry["manager"].as_str().expect("a name").to_owned(), owned(shape, &entry["fieldsV1"]))
     });
-    let mut world = World { live: read(shape, object), owned: owned.collect() };
+    let mut world = Model { live: read(shape, object), owned: owned.collect() };
     world.settle();
     world
 }
 
-fn follow(shape: &Shape, deeds: Vec<Deed>) {
+fn follow(shape: &Shape, operations: Vec<Operation>) {
     let (place, version) = (SchemaPath::of(&shape.kind), shape.kind.api_version());
-    let mut model = World::default();
-    let mut live = built(shape, &Places::new());
-    for deed in deeds {
-        match &deed {
-            Deed::Apply { own, config, force } => {
+    let mut model = Model::default();
+    let mut live = built(shape, &Fields::new());
+    for operation in operations {
+        match &operation {
+            Operation::Apply { own, config, force } => {
                 let own = format!("m{own}");
                 let done = apply(place, Some(&live), &built(shape, config), writer(&own, &version, *force));
                 match (done, model.apply(&own, config, *force)) {
@@ -290,12 +291,12 @@ fn follow(shape: &Shape, deeds: Vec<Deed>) {
                         let mut told: Vec<String> = status.causes.iter().map(|cause| named(&cause.message)).collect();
                         told.sort();
                         expected.sort();
-                        assert_eq!(told, expected, "{deed:?}: {}", status.message);
+                        assert_eq!(told, expected, "{operation:?}: {}", status.message);
                     }
-                    (done, model) => panic!("{deed:?}: {done:?}, and by the model {model:?}"),
+                    (done, model) => panic!("{operation:?}: {done:?}, and by the model {model:?}"),
                 }
             }
-            Deed::Update { place: at, value } => {
+            Operation::Update { place: at, value } => {
                 model.update("updater", at, value.as_ref());
                 let mut new = built(shape, &model.live);
                 new["metadata"]["managedFields"] = live["metadata"]["managedFields"].clone();
@@ -303,19 +304,19 @@ fn follow(shape: &Shape, deeds: Vec<Deed>) {
                 live = new;
             }
         }
-        assert_eq!(seen(shape, &live), model, "after {deed:?}: {live}");
+        assert_eq!(seen(shape, &live), model, "after {operation:?}: {live}");
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn a_built_in_kind_does_what_the_model_does(deeds in deeds()) {
-        follow(&builtin(), deeds);
+    fn a_built_in_kind_does_what_the_model_does(operations in operations()) {
+        follow(&builtin(), operations);
     }
 
     #[test]
-    fn a_custom_kind_does_what_the_model_does(deeds in deeds()) {
-        follow(&custom(), deeds);
+    fn a_custom_kind_does_what_the_model_does(operations in operations()) {
+        follow(&custom(), operations);
     }
 }

@@ -1,13 +1,13 @@
-//! Quantities against exact arithmetic of whole numbers of any size: what they are worth, their sum, their canonical form.
+//! Compares parsing, addition and formatting of quantities with arbitrary-precision integer arithmetic.
 use api::quantity::Quantity;
 use proptest::prelude::*;
 use std::cmp::Ordering;
 
 /// A whole number, its digits in base 10, the lowest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Whole(Vec<u32>);
+struct BigUint(Vec<u32>);
 
-impl Whole {
+impl BigUint {
     fn of(digits: &str) -> Self {
         Self(digits.bytes().rev().map(|digit| u32::from(digit - b'0')).collect()).trimmed()
     }
@@ -38,7 +38,7 @@ impl Whole {
         (0..times).fold(self, |whole, _| whole.times(base))
     }
 
-    /// Over ten to the power, rounded up.
+    /// Divides by `10^places` and rounds up.
     fn shifted_up(&self, places: usize) -> Self {
         let lost = self.0.iter().take(places).any(|digit| *digit > 0);
         let whole = Self(self.0.iter().skip(places).copied().collect());
@@ -61,7 +61,7 @@ impl Whole {
     }
 }
 
-/// Binary units by powers of two, decimal ones by powers of ten over the smallest.
+/// Each suffix with its power of ten (in billionths) and its power of two.
 const UNITS: [(&str, u32, u32); 16] = [
     ("n", 0, 0),
     ("u", 3, 0),
@@ -81,22 +81,22 @@ const UNITS: [(&str, u32, u32); 16] = [
     ("Ei", 9, 60),
 ];
 
-/// Billionths, as Kubernetes keeps them: rounded up, and no more than 2^63-1 whole ones.
-fn worth(whole: &str, fraction: &str, unit: (u32, u32)) -> Whole {
-    let all = Whole::of(&format!("{whole}{fraction}")).power(10, unit.0).power(2, unit.1);
-    let (exact, most) = (all.shifted_up(fraction.len()), Whole::of("9223372036854775807").power(10, 9));
+/// Returns the value in billionths as Kubernetes stores it: rounded up, and capped at 2^63-1 units.
+fn worth(whole: &str, fraction: &str, unit: (u32, u32)) -> BigUint {
+    let all = BigUint::of(&format!("{whole}{fraction}")).power(10, unit.0).power(2, unit.1);
+    let (exact, most) = (all.shifted_up(fraction.len()), BigUint::of("9223372036854775807").power(10, 9));
     if exact.compared(&most) == Ordering::Greater { most } else { exact }
 }
 
-/// What a canonical text is worth, which has neither sign nor fraction.
-fn read(canonical: &str) -> Whole {
+/// Returns the value of a canonical quantity without a sign.
+fn read(canonical: &str) -> BigUint {
     let end = canonical.find(|c: char| !c.is_ascii_digit()).unwrap_or(canonical.len());
     let (digits, suffix) = canonical.split_at(end);
     let (_, tens, twos) = UNITS.iter().find(|(known, ..)| *known == suffix).unwrap_or_else(|| panic!("{canonical}"));
     worth(digits, "", (*tens, *twos))
 }
 
-fn amounts() -> impl Strategy<Value = (String, Whole, bool)> {
+fn amounts() -> impl Strategy<Value = (String, BigUint, bool)> {
     ("[0-9]{1,22}", "[0-9]{0,14}", 0..UNITS.len()).prop_map(|(whole, fraction, unit)| {
         let (suffix, tens, twos) = UNITS[unit];
         (format!("{whole}.{fraction}{suffix}"), worth(&whole, &fraction, (tens, twos)), twos > 0)
@@ -111,11 +111,11 @@ proptest! {
         let quantity = Quantity::parse(&text).expect("a quantity");
         let printed = read(&quantity.canonical());
         let whole = worth.shifted_up(9).power(10, 9);
-        // Of a binary amount no fraction is printed, beyond a Ki.
-        let expected = if binary && worth.compared(&Whole::of("1024").power(10, 9)) != Ordering::Less { whole } else { worth.clone() };
+        // From 1Ki upwards, a binary amount is printed without a fraction.
+        let expected = if binary && worth.compared(&BigUint::of("1024").power(10, 9)) != Ordering::Less { whole } else { worth.clone() };
         prop_assert_eq!(printed, expected, "{} as {}", text, quantity.canonical());
-        let thousandths = Whole::of(&quantity.thousandths().to_string());
-        let most = Whole::of(&i64::MAX.to_string());
+        let thousandths = BigUint::of(&quantity.thousandths().to_string());
+        let most = BigUint::of(&i64::MAX.to_string());
         let exact = worth.shifted_up(6);
         prop_assert_eq!(thousandths, if exact.compared(&most) == Ordering::Greater { most } else { exact });
         prop_assert_eq!(quantity.is_zero(), worth.0.is_empty());
@@ -124,17 +124,17 @@ proptest! {
     #[test]
     fn a_sum_is_the_sum(one in amounts(), other in amounts()) {
         let (a, b) = (Quantity::parse(&one.0).expect("a quantity"), Quantity::parse(&other.0).expect("a quantity"));
-        let (sum, most) = (one.1.plus(&other.1), Whole::of("9223372036854775807").power(10, 9));
+        let (sum, most) = (one.1.plus(&other.1), BigUint::of("9223372036854775807").power(10, 9));
         let sum = if sum.compared(&most) == Ordering::Greater { most } else { sum };
         let up = a.plus(b);
-        // Thousandths are what is left of a sum in any unit.
+        // Compare thousandths, which do not depend on the notation.
         let exact = sum.shifted_up(6);
-        let capped = Whole::of(&i64::MAX.to_string());
+        let capped = BigUint::of(&i64::MAX.to_string());
         let exact = if exact.compared(&capped) == Ordering::Greater { capped } else { exact };
-        prop_assert_eq!(Whole::of(&up.thousandths().to_string()), exact);
+        prop_assert_eq!(BigUint::of(&up.thousandths().to_string()), exact);
         prop_assert_eq!(a.exceeds(&b), one.1.compared(&other.1) == Ordering::Greater);
         prop_assert!(up.minus(up).is_zero() && a.by(2) == a.plus(a));
-        if sum.compared(&Whole::of("9223372036854775807").power(10, 9)) == Ordering::Less {
+        if sum.compared(&BigUint::of("9223372036854775807").power(10, 9)) == Ordering::Less {
             prop_assert_eq!(up.minus(b).thousandths(), a.thousandths());
         }
     }
