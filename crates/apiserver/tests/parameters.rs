@@ -242,7 +242,7 @@ fn deletes() -> Vec<Row> {
         row("DELETE", &one, "", r#"{"orphanDependents":"yes"}"#, 400, "orphanDependents"),
         row("DELETE", &one, "", r#"{"gracePeriodSeconds":"soon"}"#, 400, "gracePeriodSeconds"),
         row("DELETE", &one, "", r#"{"apiVersion":"v1","kind":"Pod"}"#, 400, "DeleteOptions"),
-        row("DELETE", &one, "", "[]", 400, "no JSON object"),
+        row("DELETE", &one, "", "[]", 400, "not a JSON object"),
         dry(row("DELETE", &format!("{MAPS}?dryRun=All&limit=1&labelSelector=l%3D2"), "", "", 200, r#""name":"c""#)),
         row("DELETE", &format!("{MAPS}?labelSelector=%3D"), "", "", 400, ""),
         row("DELETE", &format!("{MAPS}?fieldSelector=data.k%3Dv"), "", "", 400, "data.k"),

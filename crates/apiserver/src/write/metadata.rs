@@ -37,8 +37,7 @@ pub fn text<'a>(value: &'a Value, field: &str) -> &'a str {
 pub fn check_type_meta(kind: &Kind, value: &mut Value) -> Result<(), Status> {
     let api_version = kind.api_version();
     let object = value.as_object_mut().ok_or_else(|| {
-        let message =
-            format!("the object provided is unrecognized (must be of type {}): it is no JSON object", kind.kind);
+        let message = format!("the object provided is unrecognized (must be of type {}): not a JSON object", kind.kind);
         Status::bad_request(message)
     })?;
     for (field, want) in [("apiVersion", api_version.as_str()), ("kind", &*kind.kind)] {
