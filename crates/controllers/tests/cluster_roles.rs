@@ -34,5 +34,5 @@ fn rules_follow_the_roles_that_are_selected() {
     cluster.update(CLUSTER_ROLES, "", "top", |value| value["rules"] = json!([rule("forged")]));
     cluster.settle();
     assert_eq!(rules(&cluster, "top"), json!([rule("list"), rule("get")]));
-    assert_eq!(rules(&cluster, "one"), json!([rule("get")]), "what aggregates nothing is left alone");
+    assert_eq!(rules(&cluster, "one"), json!([rule("get")]), "a role without an aggregation rule is unchanged");
 }

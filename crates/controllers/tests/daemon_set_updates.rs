@@ -123,7 +123,7 @@ fn a_surge_makes_the_new_one_before_the_old_one_goes() {
     old.retain(|pod| pod["spec"]["nodeName"] == "n1" && pod["spec"]["containers"][0]["image"] == "two");
     cluster.update("pods", "default", &name(&old[0]), |pod| pod["status"]["conditions"][0]["status"] = "False".into());
     cluster.settle();
-    assert_eq!(pods(&cluster), "n1:three n2:three n2:two", "a node without an old one is none of those that have two");
+    assert_eq!(pods(&cluster), "n1:three n2:three n2:two", "a node without an old pod does not count as surge");
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn taint(cluster: &mut Cluster, key: &str, effect: &str) {
 fn taints_keep_new_pods_away_and_send_old_ones() {
     let mut cluster = converged(2, |_| {});
     taint(&mut cluster, "k", "NoSchedule");
-    assert_eq!(pods(&cluster), "n1:one n2:one", "one that is there stays");
+    assert_eq!(pods(&cluster), "n1:one n2:one", "an existing pod is kept");
     assert_eq!(counts(&cluster), [1, 1, 1, 1, 1, 1]);
     let deleted = name(&on(&cluster, "n1"));
     cluster.delete("pods", "default", &deleted, "");
@@ -188,7 +188,7 @@ fn what_is_there_is_taken_up_and_of_two_the_older_stays() {
     assert!(cluster.get("pods", "default", "young").is_none());
     let other = cluster.get("pods", "default", "other").expect("it stays");
     assert!(other["metadata"]["ownerReferences"].is_null());
-    assert_eq!(counts(&cluster), [2, 2, 2, 1, 2, 0], "the adopted one is of no template");
+    assert_eq!(counts(&cluster), [2, 2, 2, 1, 2, 0], "the adopted pod has no template hash");
     // A pod that loses its label is released. With the label restored it is adopted, and the node has two pods.
     let relabel = |cluster: &mut Cluster, to: &str| {
         cluster.update("pods", "default", "old", |pod| pod["metadata"]["labels"]["app"] = to.into());

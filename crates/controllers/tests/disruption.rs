@@ -88,7 +88,7 @@ fn pods_without_a_controller_count_only_against_a_number() {
     assert_eq!(counts(&cluster), [1, 1, 1, 0]);
     cluster.update(BUDGETS, "default", "b", |value| value["spec"]["minAvailable"] = "50%".into());
     cluster.settle();
-    assert_eq!(counts(&cluster), [1, 0, 0, 0], "nobody says how many there should be");
+    assert_eq!(counts(&cluster), [1, 0, 0, 0], "no controller gives an expected count");
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_granted_eviction_counts_for_two_minutes_or_until_the_pod_goes() {
     cluster.advance(119);
     assert_eq!(counts(&cluster), [2, 1, 3, 1]);
     cluster.advance(2);
-    assert_eq!(counts(&cluster), [3, 1, 3, 2], "it did not go");
+    assert_eq!(counts(&cluster), [3, 1, 3, 2], "the pod was not deleted");
     assert_eq!(status(&cluster).get("disruptedPods"), None);
     assert!(cluster.list("events", "default").iter().any(|event| event["reason"] == "NotDeleted"));
     note(&mut cluster, &names[1]);

@@ -195,7 +195,7 @@ fn endpoints_made_by_hand_are_mirrored() {
     assert!(cluster.list(SLICES, "default").is_empty());
     cluster.delete("services", "default", "ext", "");
     cluster.settle();
-    assert_eq!(cluster.get("endpoints", "default", "ext"), None, "they go with their Service");
+    assert_eq!(cluster.get("endpoints", "default", "ext"), None, "they are deleted with their Service");
 }
 
 #[test]
@@ -215,5 +215,5 @@ fn each_node_has_a_lease_that_says_no_time() {
     assert_eq!(cluster.list(LEASES, "kube-node-lease").len(), 3);
     cluster.delete("nodes", "", "n2", "");
     cluster.settle();
-    assert_eq!(cluster.list(LEASES, "kube-node-lease").len(), 2, "the Lease goes with its node");
+    assert_eq!(cluster.list(LEASES, "kube-node-lease").len(), 2, "the Lease is deleted with its node");
 }

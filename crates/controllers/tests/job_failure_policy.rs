@@ -99,7 +99,7 @@ fn a_disrupted_pod_is_replaced_when_it_has_ended_and_does_not_count() {
     assert_eq!(
         condition(&current_job(&cluster), "Failed"),
         ("True", "BackoffLimitExceeded"),
-        "one that counts is too many"
+        "one counted failure exceeds the limit"
     );
 }
 

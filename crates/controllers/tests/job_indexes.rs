@@ -175,7 +175,7 @@ fn a_job_has_succeeded_when_its_policy_says_so() {
         assert_eq!(
             (condition(&current_job(&cluster), "Complete").0, counts(&cluster)),
             ("", [0, 1, 1]),
-            "one pod still ends"
+            "one pod is still terminating"
         );
         assert_eq!(current_job(&cluster)["status"]["terminating"], 1);
         cluster.new_leader();

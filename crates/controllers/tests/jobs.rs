@@ -319,7 +319,7 @@ fn a_job_with_a_selector_of_its_own_takes_what_is_nobodys() {
     assert!(active(&cluster).iter().any(|pod| name(pod) == "early"));
     cluster.update("pods", "default", "early", |pod| pod["metadata"]["labels"] = json!({"app": "x"}));
     cluster.settle();
-    assert_eq!((active(&cluster).len(), tracked_pods(&cluster)), (3, 2), "it is let go, and replaced");
+    assert_eq!((active(&cluster).len(), tracked_pods(&cluster)), (3, 2), "the pod is released and replaced");
 }
 
 /// A CronJob `n` that is due every five minutes.
@@ -357,7 +357,7 @@ fn a_cron_job_makes_a_job_each_time_it_is_due() {
         assert_eq!(at_work(&cluster), 0);
         cluster.advance(5 * 60);
     }
-    assert_eq!(cluster.list(JOBS, "default").len(), 4, "three that are done, and one at work");
+    assert_eq!(cluster.list(JOBS, "default").len(), 4, "three finished Jobs and one active Job");
     let cron = cluster.get("cronjobs.batch", "default", "n").expect("it is there");
     assert!(cron["status"]["lastSuccessfulTime"].is_string() && cron["status"]["lastScheduleTime"].is_string());
     cluster.delete("cronjobs.batch", "default", "n", "");

@@ -26,10 +26,7 @@ fn a_cluster_begins_with_what_clients_expect() {
     assert_eq!(names(&cluster.list("namespaces", "")), ["default", "kube-node-lease", "kube-public", "kube-system"]);
     assert!(cluster.get("priorityclasses.scheduling.k8s.io", "", "system-node-critical").is_some());
     assert!(cluster.get("serviceaccounts", "kube-public", "default").is_some());
-    assert!(
-        cluster.get("configmaps", "default", "kube-root-ca.crt").is_none(),
-        "nobody has said yet who the authority is"
-    );
+    assert!(cluster.get("configmaps", "default", "kube-root-ca.crt").is_none(), "the cluster CA is not published yet");
     cluster.create(
         "configmaps",
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cluster-ca", "namespace": "kube-system"}, "data": {"ca.crt": "A"}}),
@@ -157,7 +154,7 @@ fn an_owner_of_the_same_name_is_not_the_owner() {
     cluster.create("configmaps", config_map("foreign", json!([foreign])));
     cluster.settle();
     assert!(cluster.get("configmaps", "default", "child").is_none());
-    assert!(cluster.get("configmaps", "default", "foreign").is_some(), "nobody knows whether its owner lives");
+    assert!(cluster.get("configmaps", "default", "foreign").is_some(), "the owner's kind is unknown");
 }
 
 #[test]
@@ -182,7 +179,7 @@ fn an_owner_in_another_namespace_is_none_and_an_object_of_the_cluster_stays() {
     cluster.delete("configmaps", "default", "a", "");
     cluster.settle();
     assert!(cluster.get("clusterroles.rbac.authorization.k8s.io", "", "wide").is_some());
-    assert_eq!((invalid(&cluster, "team"), invalid(&cluster, "default")), (1, 1), "it is said once");
+    assert_eq!((invalid(&cluster, "team"), invalid(&cluster, "default")), (1, 1), "the Event is recorded once");
 }
 
 #[test]
@@ -274,7 +271,7 @@ fn when_all_nodes_are_lost_nobody_is_evicted() {
 }
 
 #[test]
-fn a_taint_of_the_operator_evicts_whoever_does_not_bear_it() {
+fn a_taint_of_the_operator_evicts_pods_that_do_not_tolerate_it() {
     let mut cluster = Cluster::new(1);
     let tolerant = |seconds: Value| json!([{"key": "drain", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}]);
     for (name, tolerations) in [("a", json!([])), ("b", tolerant(json!(60))), ("c", json!([{"operator": "Exists"}]))] {
@@ -355,7 +352,7 @@ fn a_definition_ends_after_its_objects() {
         cluster.create("boats.rutter.dev", boat);
     }
     cluster.settle();
-    assert_eq!(cluster.list("boats.rutter.dev", "").len(), 100, "nothing goes while the definition stays");
+    assert_eq!(cluster.list("boats.rutter.dev", "").len(), 100, "nothing is deleted while the definition exists");
     cluster.update(DEFINITIONS, "", "boats.rutter.dev", |definition| {
         definition["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z".into();
     });

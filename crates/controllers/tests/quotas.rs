@@ -53,11 +53,11 @@ fn a_replica_set_fills_the_quota_and_reports_the_rest() {
     assert_eq!(event_messages(&cluster, "FailedCreate"), [want]);
     cluster.update(QUOTAS, "default", "q", |quota| quota["spec"]["hard"]["pods"] = "4".into());
     cluster.settle();
-    assert_eq!(cluster.active("default").len(), 4, "it hears of the room");
+    assert_eq!(cluster.active("default").len(), 4, "the free quota is used");
     let first = cluster.active("default")[0]["metadata"]["name"].as_str().expect("a name").to_owned();
     cluster.delete("pods", "default", &first, "");
     cluster.settle();
-    assert_eq!(cluster.active("default").len(), 4, "what was given back is taken again");
+    assert_eq!(cluster.active("default").len(), 4, "released quota is used again");
     cluster.update(QUOTAS, "default", "q", |quota| quota["spec"]["hard"]["pods"] = "9".into());
     cluster.settle();
     assert_eq!((cluster.active("default").len(), used(&cluster)), (5, json!({"pods": "5"})));

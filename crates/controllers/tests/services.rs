@@ -29,7 +29,7 @@ fn a_slice_holds_the_pods_that_answer() {
         service("web", json!([{"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}])),
     );
     cluster.settle();
-    assert_eq!(cluster.list(SLICES, "default").len(), 1, "a service that nothing answers has an empty slice");
+    assert_eq!(cluster.list(SLICES, "default").len(), 1, "a Service without endpoints has an empty slice");
     cluster.create(SETS, replica_set("web", 3));
     cluster.settle();
     let slices = cluster.list(SLICES, "default");

@@ -47,7 +47,7 @@ fn a_deployment_is_created_scaled_and_deleted() {
         let pods = api::kinds::builtin().iter().find(|kind| &*kind.resource == "pods").expect("pods");
         let mut defaulted = pod.clone();
         api::kinds::default(pods, &mut defaulted);
-        assert_eq!(&defaulted, pod, "it says all that the API server would fill in");
+        assert_eq!(&defaulted, pod, "the pod has the API server's defaults");
     }
     for replicas in [7, 0, 2] {
         cluster.update(DEPLOYMENTS, "default", "web", |value| value["spec"]["replicas"] = replicas.into());
@@ -185,7 +185,7 @@ fn a_replica_set_adopts_what_matches_and_releases_what_does_not() {
     cluster.advance(60);
     cluster.update("pods", "default", "early", |value| value["metadata"]["labels"] = json!({"app": "other"}));
     cluster.settle();
-    let early = cluster.get("pods", "default", "early").expect("it was let go, not deleted");
+    let early = cluster.get("pods", "default", "early").expect("the pod was released, not deleted");
     assert!(early["metadata"]["ownerReferences"].is_null());
     assert_eq!(cluster.active("default").len(), 3);
     // The pod is adopted again. All pods are ready, so the youngest is deleted.
@@ -236,7 +236,7 @@ fn a_replication_controller_does_the_same_by_its_own_selector() {
     );
     cluster.update("pods", "default", "early", |value| value["metadata"]["labels"] = json!({"app": "other"}));
     cluster.settle();
-    let early = cluster.get("pods", "default", "early").expect("it was let go, not deleted");
+    let early = cluster.get("pods", "default", "early").expect("the pod was released, not deleted");
     assert!(early["metadata"]["ownerReferences"].is_null() && cluster.active("default").len() == 3);
     cluster.update(RC, "default", "web", |value| value["spec"]["replicas"] = 0.into());
     cluster.settle();
@@ -259,7 +259,7 @@ fn pods_that_serve_least_go_first() {
         cluster.settle();
         assert!(
             cluster.get("pods", "default", &names[deleted]).is_none(),
-            "{} goes as number {deleted}",
+            "{} is deleted in step {deleted}",
             names[deleted]
         );
     }

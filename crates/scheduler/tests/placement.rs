@@ -72,12 +72,12 @@ impl TestCluster {
 
     fn decide(&mut self) -> Decision {
         let view = self.view();
-        assert_eq!(self.folded, Cluster::rebuild(&view), "the fold is not its rebuild");
+        assert_eq!(self.folded, Cluster::rebuild(&view), "the cache built from events differs from a rebuild");
         let context = Context { view: &view, now: Millis(self.now) };
         let decision = scheduler::decide(context, &mut self.followed);
         let before = self.folded.clone();
         assert_eq!(scheduler::decide(context, &mut Cluster::rebuild(&view)), decision);
-        assert_eq!(self.followed, before, "what followed the view is not its rebuild");
+        assert_eq!(self.followed, before, "the cache updated from views differs from a rebuild");
         assert_eq!(scheduler::decide(context, &mut self.folded), decision);
         assert_eq!(self.folded, before, "a decision leaves its cluster as it was");
         decision
@@ -420,7 +420,7 @@ fn a_pod_goes_to_the_node_it_names_though_it_is_cordoned() {
     world.put("pods", with(meant, &["metadata", "name"], json!("shy")));
     world.settle();
     assert_eq!(world.node_of("meant"), "n2");
-    assert_eq!(world.node_of("shy"), "", "nobody else goes to a cordoned node");
+    assert_eq!(world.node_of("shy"), "", "other pods avoid a cordoned node");
 }
 
 #[test]
@@ -470,7 +470,7 @@ fn events_that_matter_wake_the_scheduler() {
         events.iter().flat_map(|event| scheduler::keys(event)).count()
     };
     let running = with(bound.clone(), &["status", "phase"], json!("Running"));
-    assert_eq!(keys_of(running.clone()), 0, "that a pod runs makes no room");
+    assert_eq!(keys_of(running.clone()), 0, "starting a pod frees no resources");
     assert_eq!(keys_of(with(running, &["status", "phase"], json!("Failed"))), 1);
 }
 
@@ -605,7 +605,7 @@ fn a_pod_waits_for_its_claims() {
     let key = Key::new("persistentvolumeclaims", "default", "data");
     let body = api::kinds::body("persistentvolumeclaims", &bound).expect("a claim");
     let (_, events) = world.submit(vec![Write { key, condition: Condition::Exists, change: Change::Put(body) }]);
-    assert_eq!(scheduler::keys(&events[0]), [scheduler::key()], "a claim that is bound is looked at");
+    assert_eq!(scheduler::keys(&events[0]), [scheduler::key()], "binding a claim wakes the scheduler");
     world.settle();
     assert_eq!(world.node_of("a"), "n");
 }

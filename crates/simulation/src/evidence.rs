@@ -7,7 +7,7 @@ pub mod log;
 pub mod log_calls;
 pub mod member_logs;
 
-use crate::adapters::machine::Life;
+use crate::adapters::machine::ContainerRun;
 use crate::evidence::api_calls::ApiCall;
 use crate::evidence::commands::AppliedCommand;
 use crate::evidence::log::LogEvidence;
@@ -104,7 +104,7 @@ pub struct Evidence {
     pub watches_may_expire: bool,
     /// The answered API calls, ordered by the time of the response.
     pub api_calls: Vec<ApiCall>,
-    pub lives: Vec<Life>,
+    pub lives: Vec<ContainerRun>,
     /// Includes the start (`Up`) and the end (`Down`) of the fault phase.
     pub process_events: Vec<ProcessEvent>,
     /// The reason why the cluster did not converge in time, if any.

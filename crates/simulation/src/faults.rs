@@ -8,7 +8,7 @@ mod process;
 
 use super::scenario::size::Size;
 use super::scenario::units::millis;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 pub use disk::TRUSTED_LIE;
 pub(crate) use fault::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, PlannedFault, Process};
@@ -59,10 +59,10 @@ pub type Plan = Vec<PlannedFault>;
 
 /// Draws a plan from a random subset of `kinds`. Some seeds get an empty plan.
 #[must_use]
-pub fn draw(random: &mut Stream, size: Size, kinds: &[&'static Fault]) -> Plan {
+pub fn draw(random: &mut RandomStream, size: Size, kinds: &[&'static Fault]) -> Plan {
     // Each kind has its own stream, so a new kind changes only the seeds that select it.
     let base = random.bits();
-    let has = |fault: &&'static Fault| Stream::new(base, fault.name).chance(fault.rate);
+    let has = |fault: &&'static Fault| RandomStream::new(base, fault.name).chance(fault.rate);
     let kinds: Vec<&'static Fault> = kinds.iter().copied().filter(has).collect();
     if kinds.is_empty() || random.chance(50) {
         return Plan::new();
@@ -79,7 +79,7 @@ pub fn draw(random: &mut Stream, size: Size, kinds: &[&'static Fault]) -> Plan {
     plan
 }
 
-fn draw_fault(random: &mut Stream, size: Size, fault: &'static Fault) -> Option<PlannedFault> {
+fn draw_fault(random: &mut RandomStream, size: Size, fault: &'static Fault) -> Option<PlannedFault> {
     let drawn = (fault.draw)(random, size);
     let lasts = draw_duration(random, size, fault);
     let at = random.below(size.span);
@@ -87,7 +87,7 @@ fn draw_fault(random: &mut Stream, size: Size, fault: &'static Fault) -> Option<
     Some(PlannedFault { at, lasts, fault, targets, amount })
 }
 
-fn draw_duration(random: &mut Stream, size: Size, fault: &Fault) -> u64 {
+fn draw_duration(random: &mut RandomStream, size: Size, fault: &Fault) -> u64 {
     if size.members_only() {
         // Most faults are shorter than an election. Some last through several.
         return if random.chance(700) { random.between(5, 800) } else { random.between(800, 8_000) };
@@ -129,7 +129,7 @@ impl PlannedFault {
         }
         let members =
             |targets: &[Process]| targets.iter().map(|one| matches!(one, Process::Member(_))).collect::<Vec<_>>();
-        let sample = |seed: u64| (self.fault.draw)(&mut Stream::new(seed, "form"), Size::default());
+        let sample = |seed: u64| (self.fault.draw)(&mut RandomStream::new(seed, "form"), Size::default());
         if wanted > 0
             && !(0..SAMPLE_DRAWS).filter_map(sample).any(|(targets, _)| members(&targets) == members(&self.targets))
         {
@@ -150,7 +150,7 @@ impl PlannedFault {
 impl Fault {
     /// The number of processes that the fault names, or `None` if it is impossible in a cluster of this size.
     pub(crate) fn target_count(&self, size: Size) -> Option<usize> {
-        (self.draw)(&mut Stream::new(0, "form"), size).map(|(targets, _)| targets.len())
+        (self.draw)(&mut RandomStream::new(0, "form"), size).map(|(targets, _)| targets.len())
     }
 }
 
@@ -175,7 +175,7 @@ mod tests {
     fn every_kind_is_drawn_and_plans_are_text() {
         let mut kinds = BTreeSet::new();
         for seed in 0..300 {
-            let plan = draw(&mut Stream::new(seed, "whole plan"), Size::default(), &ALL);
+            let plan = draw(&mut RandomStream::new(seed, "whole plan"), Size::default(), &ALL);
             assert!(plan.is_sorted_by_key(|step| step.at));
             for step in plan {
                 assert_eq!(PlannedFault::read(&step.to_string()), Ok(step.clone()));
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn members_alone_get_every_kind_that_needs_no_node() {
         let size = Size { nodes: 0, ..Size::default() };
-        let plans: Vec<Plan> = (0..300).map(|seed| draw(&mut Stream::new(seed, "plan"), size, &ALL)).collect();
+        let plans: Vec<Plan> = (0..300).map(|seed| draw(&mut RandomStream::new(seed, "plan"), size, &ALL)).collect();
         assert!(plans.iter().any(Vec::is_empty), "some seeds have no faults");
         let mut kinds = BTreeSet::new();
         for plan in plans {

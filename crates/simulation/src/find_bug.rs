@@ -4,7 +4,7 @@ use crate::run::{Capture, Run, run_scenario};
 use crate::scenario::Scenario;
 use crate::scenario::file::ScenarioFile;
 use crate::sweep::for_each_seed;
-use crate::world::watchdog::fresh;
+use crate::world::watchdog::run_watched;
 use api::injected_bugs::{Bug, inject};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -38,7 +38,7 @@ pub fn find(bug: Option<Bug>, settings: &ScenarioFile, from: u64, count: u64, th
     let failures = Mutex::new(BTreeMap::new());
     for_each_seed(from, count, threads, &|seed| {
         let scenario = Scenario::drawn(seed, settings);
-        let run = fresh(seed, move || {
+        let run = run_watched(seed, move || {
             inject(bug);
             run_scenario(&scenario, Capture::default())
         });

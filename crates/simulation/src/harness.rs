@@ -135,7 +135,7 @@ impl Harness {
             }
         };
         if let Some(backup) = &scenario.from {
-            world.begin_later(backup.later_millis());
+            world.shift_wall_clocks(backup.later_millis());
         }
         for node in (1..=scenario.size.members).map(Node) {
             set_clock(&[node]);
@@ -162,7 +162,7 @@ impl Harness {
             hosts.insert(agent, host);
         }
         if let (Some(backup), Some(device)) = (&scenario.from, devices.get(&FOUNDER)) {
-            device.hold(backup.files());
+            device.preload(backup.files());
         }
         let authority = Arc::new(Authority::open(CERTIFICATE, KEY).expect("the fixed authority can be read"));
         let quic = Quic { sockets: Sockets::new(world, &network), identities: Identities::new(&authority) };
@@ -221,7 +221,7 @@ impl Harness {
 
     /// Sets how often runtime calls fail and containers crash, on all machines.
     pub(crate) fn set_failure_rates(&self, rates: FailureRates) {
-        self.hosts.values().for_each(|host| host.machine.set_temper(rates));
+        self.hosts.values().for_each(|host| host.machine.set_failure_rates(rates));
     }
 
     /// The machines, by the name of their node.
@@ -284,7 +284,7 @@ impl Harness {
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
         rt::sleep(disk.simulated_latency()).await;
-        if self.devices[&node].forgot() {
+        if self.devices[&node].lost_data_silently() {
             let error = "the disk lost synced data, and the member cannot detect it";
             return self.handle_damage(node, life, "promises forgotten unnoticed", error.into());
         }
@@ -376,7 +376,7 @@ impl Harness {
         let ip = format!("10.0.{}.{}", 1 + number / 250, 1 + number % 250);
         // An ephemeral port, which changes with each restart.
         let port = FIRST_EPHEMERAL_PORT
-            + u16::try_from(self.world.life(node) % u32::from(FIRST_EPHEMERAL_PORT)).unwrap_or_default();
+            + u16::try_from(self.world.incarnation(node) % u32::from(FIRST_EPHEMERAL_PORT)).unwrap_or_default();
         let (peer, address) = (Peer::Node(self.node_name(node)), format!("{ip}:{port}"));
         let sessions = self.sessions(node, &peer, &address).expect("an agent's name and address are valid");
         let backup_node = self.scenario.from.as_ref().and_then(|backup| backup.backup_node(number));
@@ -418,7 +418,7 @@ impl Harness {
         let harness = self.clone();
         self.world.spawn_on(Node::default(), "again", async move {
             rt::sleep(RESTART_DELAY).await;
-            if harness.world.life(node) == life {
+            if harness.world.incarnation(node) == life {
                 harness.kill(node, false);
                 harness.start(node);
             }
@@ -456,7 +456,7 @@ impl Harness {
         let Some(node) = corruptible else { return };
         match self.member(node).map(|member| member.status().health) {
             Some(Health::Damaged(error)) => {
-                self.handle_damage(node, self.world.life(node), "damage found while running", error);
+                self.handle_damage(node, self.world.incarnation(node), "damage found while running", error);
             }
             Some(Health::Healthy) | None => {}
             Some(_) => self.revive(node),
@@ -489,7 +489,7 @@ impl Harness {
 
     /// The member on `node`, if it runs.
     pub(crate) fn member(&self, node: Node) -> Option<Member> {
-        let life = self.world.life(node);
+        let life = self.world.incarnation(node);
         let inner = self.lock();
         inner.running.get(&node).filter(|running| running.life == life)?.member.clone()
     }
@@ -527,17 +527,17 @@ impl Harness {
         self.lock().down.clear();
         for device in self.devices.values() {
             device.stall(0);
-            device.arm(None);
-            device.set_room(None);
-            device.stray(false);
+            device.lose_power_after(None);
+            device.set_free_bytes(None);
+            device.set_misdirect(false);
         }
-        self.set_failure_rates(self.scenario.failure_rates.calm());
+        self.set_failure_rates(self.scenario.failure_rates.without_failures());
         for host in self.hosts.values() {
             host.volumes.set_broken(false);
             host.network.set_broken(false);
         }
         for node in self.processes() {
-            self.world.douse(node);
+            self.world.cancel_after_polls(node);
             self.world.resume(node);
             self.revive(node);
         }
@@ -548,7 +548,7 @@ impl Harness {
         let Some(member) = self.member(node) else { return };
         let view = member.view();
         let (index, revision, hash) = (view.index(), view.revision(), view.hash());
-        let (time, life) = (self.world.time(), self.world.life(node));
+        let (time, life) = (self.world.time(), self.world.incarnation(node));
         self.recorder
             .with(|history| history.observe(ObservedState { time, member: node, life, index, revision, hash }));
         let leads = member.leading();

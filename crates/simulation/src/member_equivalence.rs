@@ -7,11 +7,11 @@ use super::harness::api_client::{ApiClient, ApiRequest};
 use super::harness::convergence;
 use super::run::{form, until};
 use super::scenario::Scenario;
-use super::workloads::{self, Counts, Worker};
+use super::workloads::{self, Counts, WorkloadClient};
 use crate::world::World;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::Node;
-use crate::world::watchdog::fresh;
+use crate::world::watchdog::run_watched;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,13 +60,14 @@ pub fn compare_members(scenario: &Scenario, requests: u64, writes: u64) -> Equiv
         }
         found
     };
-    fresh(1, body).unwrap_or_else(|stuck| Equivalence { differs: vec![stuck.to_string()], ..Equivalence::default() })
+    run_watched(1, body)
+        .unwrap_or_else(|stuck| Equivalence { differs: vec![stuck.to_string()], ..Equivalence::default() })
 }
 
 struct Comparison {
     /// One for each member.
     clients: Vec<ApiClient>,
-    random: Stream,
+    random: RandomStream,
     found: Equivalence,
 }
 
@@ -76,14 +77,15 @@ impl Comparison {
             ApiClient::new(&harness.addresses, Node(CLIENTS + number), &[at], &harness.api_calls)
         };
         let clients = (1..).zip(harness.apis()).map(client).collect();
-        Self { clients, random: Stream::new(scenario.seed, "alike"), found: Equivalence::default() }
+        Self { clients, random: RandomStream::new(scenario.seed, "alike"), found: Equivalence::default() }
     }
 
     async fn run(&mut self, harness: &Harness, scenario: &Scenario, requests: u64, writes: u64) -> Result<(), String> {
         let nodes = usize::from(scenario.size.nodes);
         form(harness, nodes).await?;
         harness.heal();
-        let worker = Worker::new(Node(CLIENTS + 50), harness, scenario, &Counts::default(), &ApiWatches::default());
+        let worker =
+            WorkloadClient::new(Node(CLIENTS + 50), harness, scenario, &Counts::default(), &ApiWatches::default());
         worker.work(workloads::find("verbs")?, rt::now().after(FILL_TIME), 50).await;
         until(CONVERGE_MAX, || convergence::check(harness, nodes)).await?;
         let newest = harness.view().map(|view| view.revision().0).ok_or("no member leads")?;
@@ -198,7 +200,7 @@ const RESOURCES: [&str; 14] = [
     "/apis/discovery.k8s.io/v1/endpointslices",
     "/apis/nobody.example/v1/widgets",
 ];
-const NAMES: [&str; 8] = ["m0", "m1", "door", "scaled", "scaled/scale", "door/status", "n1", "no.such-thing"];
+const NAMES: [&str; 8] = ["m0", "m1", "balancer", "scaled", "scaled/scale", "door/status", "n1", "no.such-thing"];
 /// `/api` is left out, because each member returns its own address there.
 const OTHERS: [&str; 9] = [
     "/apis",
@@ -237,7 +239,7 @@ const PARAMETERS: [&str; 14] = [
 ];
 
 /// Draws a valid or invalid request that writes nothing. It never asks for a Table, because ages depend on the time.
-fn draw_request(random: &mut Stream, newest: u64) -> ApiRequest {
+fn draw_request(random: &mut RandomStream, newest: u64) -> ApiRequest {
     let json = "application/json".to_owned();
     let mut request = ApiRequest { method: "GET".into(), content_type: json, ..ApiRequest::default() };
     request.accept = (*random.pick(&ACCEPTS)).into();

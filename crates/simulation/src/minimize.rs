@@ -44,7 +44,7 @@ fn clients(scenario: &Scenario) -> u16 {
 
 fn describe_reduction(from: &Scenario, to: &Scenario) -> String {
     let still = |what: &'static str, before: bool, after: bool| if before && !after { what } else { "" };
-    let crashes = |scenario: &Scenario| scenario.failure_rates != scenario.failure_rates.calm();
+    let crashes = |scenario: &Scenario| scenario.failure_rates != scenario.failure_rates.without_failures();
     let wrong = |scenario: &Scenario| scenario.clocks.iter().any(|clock| *clock != (0, 0));
     let quic = |scenario: &Scenario| scenario.sessions == SessionKind::Quic;
     let simplify = [
@@ -141,7 +141,7 @@ impl Search<'_> {
 
     fn simplify(&mut self) {
         let mut calm = self.best.clone();
-        calm.failure_rates = calm.failure_rates.calm();
+        calm.failure_rates = calm.failure_rates.without_failures();
         self.attempt(&calm);
         let mut right = self.best.clone();
         right.clocks.iter_mut().for_each(|clock| *clock = (0, 0));

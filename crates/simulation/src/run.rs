@@ -9,12 +9,12 @@ use super::harness::watch_client::ApiWatcher;
 use super::scenario::Scenario;
 use super::scenario::expectations;
 use super::workloads::log_watch::LogWatcher;
-use super::workloads::{Counts, Worker, log};
+use super::workloads::{Counts, WorkloadClient, log};
 use super::{invariants, workloads};
 use crate::adapters::disk::Files;
 use crate::evidence::log::{LogEvidence, Recovery, Violation};
 use crate::world::clock::Nanos;
-use crate::world::log_capture::{self, Wanted};
+use crate::world::log_capture::{self, CaptureMode};
 use crate::world::trace::{Node, Trace};
 use crate::world::watchdog::Stuck;
 use crate::world::{Step, World};
@@ -44,7 +44,7 @@ pub struct Capture {
     /// Keeps a window of trace events that starts after this event number.
     pub window: Option<u64>,
     /// How to handle the log lines of the processes.
-    pub records: Wanted,
+    pub records: CaptureMode,
     /// Keeps the files on the members' disks at the end.
     pub disks: bool,
 }
@@ -103,7 +103,7 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     world.with_trace(|trace| trace.window = capture.window);
     let harness = Harness::new(&world, scenario);
     let ((mut evidence, steps, messages), lines) =
-        log_capture::during(&world, capture.records, || run_world(&world, &harness, scenario));
+        log_capture::capture(&world, capture.records, || run_world(&world, &harness, scenario));
     let disks = if capture.disks { harness.disks() } else { BTreeMap::new() };
     evidence.members.panics = world.panics();
     evidence.members.fold();
@@ -204,7 +204,7 @@ async fn run_phases(harness: &Harness, scenario: &Scenario, watches: &ApiWatches
     });
     // The clients' own timeouts bound this wait.
     let _ = done.await;
-    let worker = Worker::new(SETUP_CLIENT, harness, scenario, counts, watches);
+    let worker = WorkloadClient::new(SETUP_CLIENT, harness, scenario, counts, watches);
     let (wrote, converged) = if scenario.size.members_only() {
         recover_members(harness, worker).await
     } else {
@@ -217,7 +217,7 @@ async fn run_phases(harness: &Harness, scenario: &Scenario, watches: &ApiWatches
 }
 
 /// Returns whether a write to the log succeeded, and whether the members then became equal.
-async fn recover_members(harness: &Harness, mut worker: Worker) -> (bool, Result<(), String>) {
+async fn recover_members(harness: &Harness, mut worker: WorkloadClient) -> (bool, Result<(), String>) {
     let has_leader = || {
         harness.restart_failed();
         harness.leader().map(drop).ok_or_else(|| "no member leads".to_owned())
@@ -231,7 +231,7 @@ async fn recover_members(harness: &Harness, mut worker: Worker) -> (bool, Result
 }
 
 /// Returns whether writes through the API succeeded, and whether the cluster then converged.
-async fn recover_cluster(harness: &Harness, mut worker: Worker, nodes: usize) -> (bool, Result<(), String>) {
+async fn recover_cluster(harness: &Harness, mut worker: WorkloadClient, nodes: usize) -> (bool, Result<(), String>) {
     let began = rt::now();
     let mut wrote = false;
     while !wrote && rt::now().since(began) < CONVERGE_MAX {
@@ -327,7 +327,7 @@ fn start_clients(harness: &Harness, scenario: &Scenario, watches: &ApiWatches, c
     for (number, work) in (1..).zip(client_groups) {
         let Ok(work) = workloads::find(work) else { continue };
         let node = Node(CLIENTS + number);
-        let worker = Worker::new(node, harness, scenario, counts, watches);
+        let worker = WorkloadClient::new(node, harness, scenario, counts, watches);
         let (working, span, pause) = (working.clone(), Duration::from_millis(scenario.size.span), scenario.pause);
         harness.world.spawn_on(node, "client", async move {
             worker.work(work, rt::now().after(span), pause).await;

@@ -8,9 +8,9 @@ use super::scenario::file::ScenarioFile;
 use crate::adapters::disk::Files;
 use crate::evidence::log::Violation;
 use crate::world::clock::Nanos;
-use crate::world::log_capture::Wanted;
+use crate::world::log_capture::CaptureMode;
 use crate::world::trace::Trace;
-use crate::world::watchdog::{fresh, fresh_telling};
+use crate::world::watchdog::{run_watched, run_with_progress};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -170,7 +170,7 @@ fn digest(run: &Run) -> String {
 #[must_use]
 pub fn in_fresh_thread(scenario: &Scenario, capture: Capture) -> Run {
     let scenario = scenario.clone();
-    fresh(scenario.seed, move || run_scenario(&scenario, capture)).unwrap_or_else(|stuck| Run::stuck(&stuck))
+    run_watched(scenario.seed, move || run_scenario(&scenario, capture)).unwrap_or_else(|stuck| Run::stuck(&stuck))
 }
 
 /// Like `in_fresh_thread`, with periodic status messages.
@@ -182,7 +182,7 @@ fn run_with_status(scenario: &Scenario, capture: Capture, progress: OnProgress) 
             progress(Progress::Status(&format!("seed {seed}: {} virtual s so far", time / 1_000_000_000)));
         }
     };
-    fresh_telling(seed, move || run_scenario(&scenario, capture), &report_status)
+    run_with_progress(seed, move || run_scenario(&scenario, capture), &report_status)
         .unwrap_or_else(|stuck| Run::stuck(&stuck))
 }
 
@@ -250,10 +250,10 @@ fn analyze_failure(scenario: &Scenario, run: &Run, options: &Options, progress: 
     let rerun = match run.steps {
         // The run hung, and would hang again.
         0 => run.clone(),
-        _ => run_with_status(scenario, Capture { records: Wanted::Ours, ..Capture::default() }, progress),
+        _ => run_with_status(scenario, Capture { records: CaptureMode::Recent, ..Capture::default() }, progress),
     };
     let mut violations = run.violations.clone();
-    if let Some(parting) = run.trace.parting(&rerun.trace) {
+    if let Some(parting) = run.trace.last_common_checkpoint(&rerun.trace) {
         let trace = |capture| in_fresh_thread(scenario, capture).trace;
         violations.push(Violation::new("deterministic", first_difference(Capture::default(), parting, trace)));
     }

@@ -19,30 +19,30 @@ mod sets;
 mod verbs;
 mod worker;
 
-pub(crate) use verbs::{DRY, MANAGERS, PLACE};
+pub(crate) use verbs::{DRY, MANAGERS, VERBS_NAMESPACE};
 pub use worker::COUNTER;
 pub(crate) use worker::LEASE;
-pub use worker::Work;
-pub(crate) use worker::{Counts, NAMESPACES, Worker};
+pub use worker::Workload;
+pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Work; 16] = [
-    &rollouts::WORK,
-    &counters::WORK,
-    &leases::WORK,
-    &namespaces::WORK,
-    &definitions::WORK,
-    &drain::WORK,
-    &lists::WORK,
-    &past::WORK,
-    &jobs::WORK,
-    &sets::WORK,
-    &autoscaling::WORK,
-    &quotas::WORK,
-    &budgets::WORK,
-    &ports::WORK,
-    &verbs::WORK,
-    &log::WORK,
+pub const ALL: [&Workload; 16] = [
+    &rollouts::WORKLOAD,
+    &counters::WORKLOAD,
+    &leases::WORKLOAD,
+    &namespaces::WORKLOAD,
+    &definitions::WORKLOAD,
+    &drain::WORKLOAD,
+    &lists::WORKLOAD,
+    &past::WORKLOAD,
+    &jobs::WORKLOAD,
+    &sets::WORKLOAD,
+    &autoscaling::WORKLOAD,
+    &quotas::WORKLOAD,
+    &budgets::WORKLOAD,
+    &ports::WORKLOAD,
+    &verbs::WORKLOAD,
+    &log::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
@@ -52,14 +52,14 @@ pub const ALWAYS: &str = "rollouts";
 ///
 /// # Errors
 /// If the name is unknown. The error lists the valid names.
-pub fn find(name: &str) -> Result<&'static Work, String> {
+pub fn find(name: &str) -> Result<&'static Workload, String> {
     let names = || ALL.map(|work| work.name).join(", ");
     ALL.into_iter()
         .find(|work| work.name == name)
         .ok_or_else(|| format!("there is no workload `{name}`: use one of {}", names()))
 }
 
-impl Worker {
+impl WorkloadClient {
     /// Prepares the convergence check: uncordons all nodes, ensures that a Deployment exists, and removes the
     /// workloads' obstacles. Returns whether all writes succeeded.
     pub(crate) async fn prepare_convergence(&mut self) -> bool {
@@ -71,8 +71,8 @@ impl Worker {
         let namespace = self.namespace(NAMESPACES[0]).await;
         // The namespace may exist already. If it is terminating, the next create fails and the caller retries.
         matches!(namespace, Some(201 | 409))
-            && matches!(rollouts::something(self).await, Some(201 | 409))
-            && namespaces::let_go(self).await
-            && quotas::let_go(self).await
+            && matches!(rollouts::create_final_deployment(self).await, Some(201 | 409))
+            && namespaces::clean_up(self).await
+            && quotas::clean_up(self).await
     }
 }

@@ -1,5 +1,5 @@
-//! The executor: every task of every node in one thread, in virtual time, in an order drawn from the seed. It is what `rt`
-//! finds in place of tokio, and it knows nothing of what the tasks do.
+//! The deterministic executor. It runs the tasks of all nodes in one thread, in virtual time and in an order drawn from
+//! the seed. In a simulation, `rt` uses it instead of tokio.
 pub mod clock;
 pub mod log_capture;
 pub(crate) mod panics;
@@ -9,7 +9,7 @@ pub mod trace;
 pub(crate) mod watchdog;
 
 use crate::world::clock::{Clock, Nanos};
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::{Node, Trace};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
-type Body = Pin<Box<dyn Future<Output = ()> + Send>>;
-type Blow = Box<dyn FnOnce() + Send>;
+type TaskFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Callback = Box<dyn FnOnce() + Send>;
 
-/// What one poll costs. Time moves, so that a loop of polls is seen to take time.
+/// The virtual duration of a poll, so that busy loops also advance the time.
 const POLL_NANOS: Nanos = 100;
-/// Polls within one virtual second after which the tasks are going round in a circle: of a small site, and for each node more.
+/// More polls in one virtual second count as a livelock: a base limit, plus an amount for each node.
 const POLLS_A_SECOND_MAX: u64 = 1_000_000;
 const POLLS_A_NODE_MAX: u64 = 10_000;
 const SECOND: Nanos = 1_000_000_000;
@@ -33,20 +33,20 @@ const SECOND: Nanos = 1_000_000_000;
 pub enum Order {
     /// The one that has been ready longest.
     Fifo,
-    /// Any, by the seed.
+    /// A random one.
     Random,
 }
 
-/// What came of a step.
+/// The result of one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// A task of this node ran.
     Ran(Node),
-    /// Time moved on.
+    /// The time advanced.
     Waited,
-    /// Nothing is ready and nothing waits for time.
+    /// There is no ready task and no timer.
     Idle,
-    /// The tasks go round in a circle; the name of the last.
+    /// The poll limit was exceeded. Contains the name of the last task.
     Livelock(&'static str),
 }
 
@@ -58,57 +58,57 @@ pub struct Panicked {
     pub message: String,
 }
 
-/// A simulated site. Cloning it clones the handle.
+/// A shared handle to the executor.
 #[derive(Clone)]
-pub struct World(Arc<Mutex<Core>>);
+pub struct World(Arc<Mutex<Executor>>);
 
-struct Core {
+struct Executor {
     now: Nanos,
-    /// By how much all wall clocks are ahead of the usual beginning: milliseconds.
-    later_millis: u64,
+    /// An offset that is added to all wall clocks.
+    wall_offset_millis: u64,
     seed: u64,
     order: Order,
-    picks: Stream,
+    picks: RandomStream,
     tasks: BTreeMap<u64, Task>,
     tasks_made: u64,
     ready: VecDeque<u64>,
     woken: Arc<Mutex<Vec<u64>>>,
     timers: BTreeMap<(Nanos, u64), Timer>,
     timers_made: u64,
-    nodes: BTreeMap<Node, Seat>,
-    /// Whose task is running: node and life.
+    nodes: BTreeMap<Node, NodeState>,
+    /// The node and incarnation of the running task.
     current: Option<(Node, u32)>,
-    /// The name of that task, or of the last.
+    /// The name of the running or most recent task.
     task: &'static str,
     polls: (u64, u64),
     trace: Trace,
     panics: Vec<Panicked>,
-    /// What is to be done after so many more polls of a node.
-    fuses: BTreeMap<Node, (u64, Blow)>,
+    /// For each node, a callback and the number of polls until it runs.
+    poll_callbacks: BTreeMap<Node, (u64, Callback)>,
 }
 
 struct Task {
     node: Node,
     name: &'static str,
     /// Absent while it is being polled.
-    body: Option<Body>,
-    alarm: Arc<Alarm>,
+    body: Option<TaskFuture>,
+    task_waker: Arc<TaskWaker>,
 }
 
 struct Timer {
     node: Node,
-    /// By the node's own clock.
+    /// The deadline by the node's monotonic clock.
     local: Nanos,
     waker: Waker,
 }
 
-struct Alarm {
+struct TaskWaker {
     task: u64,
     queued: AtomicBool,
     woken: Arc<Mutex<Vec<u64>>>,
 }
 
-impl Wake for Alarm {
+impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         if !self.queued.swap(true, Ordering::Relaxed) {
             lock(&self.woken).push(self.task);
@@ -116,17 +116,16 @@ impl Wake for Alarm {
     }
 }
 
-/// A node's place in the world.
-struct Seat {
+struct NodeState {
     clock: Clock,
-    random: Stream,
-    /// How often it was killed: what an earlier life still holds may start nothing in a later one.
-    life: u32,
+    random: RandomStream,
+    /// The incarnation: how often the node was killed. An earlier incarnation cannot start tasks or timers.
+    incarnation: u32,
     paused: bool,
     suspended: bool,
     dying: bool,
     parked: Vec<u64>,
-    /// Timers that fell due while its clock stood still.
+    /// Timers that became due during a suspension.
     asleep: Vec<(u64, Timer)>,
 }
 
@@ -135,17 +134,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl World {
-    /// An empty site at time 0.
+    /// Creates an empty world at time 0.
     #[must_use]
     pub fn new(seed: u64, order: Order) -> Self {
-        // What instants are counted from is the machine's to say, once a process and not from within a task. Nothing depends on it.
+        // The first call reads the real clock to fix the origin of instants. That must not happen inside a task. No
+        // result depends on the value.
         let _ = rt::to_std(rt::Instant(0));
-        let world = Self(Arc::new(Mutex::new(Core {
+        let world = Self(Arc::new(Mutex::new(Executor {
             now: 0,
-            later_millis: 0,
+            wall_offset_millis: 0,
             seed,
             order,
-            picks: Stream::new(seed, "order"),
+            picks: RandomStream::new(seed, "order"),
             tasks: BTreeMap::new(),
             tasks_made: 0,
             ready: VecDeque::new(),
@@ -158,10 +158,10 @@ impl World {
             polls: (0, 0),
             trace: Trace::default(),
             panics: Vec::new(),
-            fuses: BTreeMap::new(),
+            poll_callbacks: BTreeMap::new(),
         })));
         let here = Arc::downgrade(&world.0);
-        watchdog::watched(Box::new(move || {
+        watchdog::register(Box::new(move || {
             let Some(core) = here.upgrade() else { return (0, None) };
             let core = lock(&core);
             (core.now, core.current.map(|(node, _)| (node, core.task)))
@@ -185,54 +185,54 @@ impl World {
         lock(&self.0).seed
     }
 
-    /// A stream of its own for this purpose.
+    /// Returns the random stream with this name.
     #[must_use]
-    pub fn stream(&self, name: &str) -> Stream {
-        Stream::new(self.seed(), name)
+    pub fn stream(&self, name: &str) -> RandomStream {
+        RandomStream::new(self.seed(), name)
     }
 
     /// Starts a task on `node`.
     pub fn spawn_on(&self, node: Node, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let mut core = lock(&self.0);
-        core.seat(node);
+        core.node_state(node);
         core.start(node, name, Box::pin(task));
     }
 
-    /// All wall clocks begin so many milliseconds later.
-    pub fn begin_later(&self, millis: u64) {
-        lock(&self.0).later_millis = millis;
+    /// Shifts all wall clocks forward by `millis`.
+    pub fn shift_wall_clocks(&self, millis: u64) {
+        lock(&self.0).wall_offset_millis = millis;
     }
 
     /// Changes the clocks of a node.
     pub fn set_clock(&self, node: Node, change: impl FnOnce(&mut Clock)) {
-        change(&mut lock(&self.0).seat(node).clock);
+        change(&mut lock(&self.0).node_state(node).clock);
     }
 
     /// Drops all tasks and timers of a node. Called by one of these tasks, it takes effect when that task yields.
     pub fn kill(&self, node: Node) {
         let mut core = lock(&self.0);
         if core.current.is_some_and(|(current, _)| current == node) {
-            core.seat(node).dying = true;
+            core.node_state(node).dying = true;
             return;
         }
         let now = core.now;
-        let seat = core.seat(node);
-        let life = seat.life;
-        seat.life += 1;
-        (seat.paused, seat.dying) = (false, false);
-        seat.parked.clear();
-        let asleep = std::mem::take(&mut seat.asleep);
-        if std::mem::take(&mut seat.suspended) {
-            seat.clock.resume(now);
+        let state = core.node_state(node);
+        let incarnation = state.incarnation;
+        state.incarnation += 1;
+        (state.paused, state.dying) = (false, false);
+        state.parked.clear();
+        let asleep = std::mem::take(&mut state.asleep);
+        if std::mem::take(&mut state.suspended) {
+            state.clock.resume(now);
         }
-        core.note_of(node, "killed", u64::from(life), 0);
+        core.note_of(node, "killed", u64::from(incarnation), 0);
         let dropped: Vec<u64> = core.tasks.iter().filter(|(_, task)| task.node == node).map(|(id, _)| *id).collect();
         let dropped: Vec<_> = dropped.into_iter().filter_map(|id| core.tasks.remove(&id)).collect();
         let timers: Vec<_> = core.timers.iter().filter(|(_, timer)| timer.node == node).map(|(at, _)| *at).collect();
         let timers: Vec<_> = timers.into_iter().filter_map(|at| core.timers.remove(&at)).collect();
-        let before = core.current.replace((node, life));
+        let before = core.current.replace((node, incarnation));
         drop(core);
-        // What is dropped may call the world, so it is dropped with the world unlocked, and as the life that has ended.
+        // Destructors may call the world, so run them without the lock, and as the killed incarnation.
         drop((timers, asleep));
         for task in dropped {
             drop(task);
@@ -240,7 +240,7 @@ impl World {
         lock(&self.0).current = before;
     }
 
-    /// Kills every node and the harness's own tasks: nothing is left.
+    /// Kills all nodes, including the harness.
     pub fn clear(&self) {
         let nodes: Vec<Node> = lock(&self.0).nodes.keys().copied().collect();
         for node in nodes {
@@ -248,66 +248,66 @@ impl World {
         }
     }
 
-    /// Whether the node was killed by the task that runs now: what it still sends must reach nobody.
+    /// Whether the running task has killed its own node. Its further messages must be dropped.
     #[must_use]
     pub fn dying(&self, node: Node) -> bool {
-        lock(&self.0).nodes.get(&node).is_some_and(|seat| seat.dying)
+        lock(&self.0).nodes.get(&node).is_some_and(|state| state.dying)
     }
 
-    /// Whether the node's tasks stand still.
+    /// Whether the node is paused or suspended.
     #[must_use]
     pub fn paused(&self, node: Node) -> bool {
-        lock(&self.0).nodes.get(&node).is_some_and(|seat| seat.paused)
+        lock(&self.0).nodes.get(&node).is_some_and(|state| state.paused)
     }
 
-    /// How often the node was killed.
+    /// Returns the node's incarnation: how often it was killed.
     #[must_use]
-    pub fn life(&self, node: Node) -> u32 {
-        lock(&self.0).seat(node).life
+    pub fn incarnation(&self, node: Node) -> u32 {
+        lock(&self.0).node_state(node).incarnation
     }
 
-    /// Stops the node's tasks (its clocks go on).
+    /// Stops the node's tasks. Its clocks keep running.
     pub fn pause(&self, node: Node) {
-        lock(&self.0).seat(node).paused = true;
+        lock(&self.0).node_state(node).paused = true;
     }
 
     /// Stops the node's tasks and its monotonic clock.
     pub fn suspend(&self, node: Node) {
         let mut core = lock(&self.0);
         let now = core.now;
-        let seat = core.seat(node);
-        (seat.paused, seat.suspended) = (true, true);
-        seat.clock.suspend(now);
+        let state = core.node_state(node);
+        (state.paused, state.suspended) = (true, true);
+        state.clock.suspend(now);
     }
 
     /// Ends a pause or a suspension.
     pub fn resume(&self, node: Node) {
         let mut core = lock(&self.0);
         let now = core.now;
-        let seat = core.seat(node);
-        seat.paused = false;
-        if std::mem::take(&mut seat.suspended) {
-            seat.clock.resume(now);
+        let state = core.node_state(node);
+        state.paused = false;
+        if std::mem::take(&mut state.suspended) {
+            state.clock.resume(now);
         }
-        let (parked, asleep) = (std::mem::take(&mut seat.parked), std::mem::take(&mut seat.asleep));
-        let clock = seat.clock.clone();
+        let (parked, asleep) = (std::mem::take(&mut state.parked), std::mem::take(&mut state.asleep));
+        let clock = state.clock.clone();
         core.timers
             .extend(asleep.into_iter().map(|(number, timer)| ((clock.when(timer.local).max(now), number), timer)));
         core.ready.extend(parked);
     }
 
-    /// Does this as soon as the tasks of the node have been polled so many times more: between two awaits of one of them.
-    pub fn light(&self, node: Node, polls: u64, blow: impl FnOnce() + Send + 'static) {
-        lock(&self.0).fuses.insert(node, (polls, Box::new(blow)));
+    /// Runs the callback after the node's tasks were polled `polls` more times, which is at an await point.
+    pub fn run_after_polls(&self, node: Node, polls: u64, callback: impl FnOnce() + Send + 'static) {
+        lock(&self.0).poll_callbacks.insert(node, (polls, Box::new(callback)));
     }
 
-    /// Whatever was to be done after some polls of the node is not done any more.
-    pub fn douse(&self, node: Node) {
-        let out = lock(&self.0).fuses.remove(&node);
+    /// Cancels the node's pending callback.
+    pub fn cancel_after_polls(&self, node: Node) {
+        let out = lock(&self.0).poll_callbacks.remove(&node);
         drop(out);
     }
 
-    /// Adds an event of the node whose task runs to the trace.
+    /// Adds an event of the current node to the trace.
     pub fn note(&self, what: &'static str, a: u64, b: u64) {
         let mut core = lock(&self.0);
         let node = core.current.map_or(Node::default(), |(node, _)| node);
@@ -330,7 +330,7 @@ impl World {
         lock(&self.0).panics.clone()
     }
 
-    /// Whose task is running.
+    /// Returns the node of the running task.
     #[must_use]
     pub fn current(&self) -> Option<Node> {
         lock(&self.0).current.map(|(node, _)| node)
@@ -342,18 +342,18 @@ impl World {
         let mut core = lock(&self.0);
         let Some(id) = core.pick() else { return core.wait() };
         let Some(task) = core.tasks.get_mut(&id) else { return Step::Waited };
-        let (node, name, alarm) = (task.node, task.name, task.alarm.clone());
+        let (node, name, task_waker) = (task.node, task.name, task.task_waker.clone());
         let Some(mut body) = task.body.take() else { return Step::Waited };
-        alarm.queued.store(false, Ordering::Relaxed);
-        let life = core.seat(node).life;
-        (core.current, core.task) = (Some((node, life)), name);
+        task_waker.queued.store(false, Ordering::Relaxed);
+        let incarnation = core.node_state(node).incarnation;
+        (core.current, core.task) = (Some((node, incarnation)), name);
         core.now += POLL_NANOS;
         let second = core.now / SECOND;
         core.polls = if core.polls.0 == second { (second, core.polls.1 + 1) } else { (second, 1) };
         let livelock = core.polls.1 > POLLS_A_SECOND_MAX + POLLS_A_NODE_MAX * core.nodes.len() as u64;
         core.note_of(node, name, id, 0);
         drop(core);
-        let waker = Waker::from(alarm);
+        let waker = Waker::from(task_waker);
         let result = poll_hook::within(|| panics::catch(|| body.as_mut().poll(&mut Context::from_waker(&waker))));
         let ended = !matches!(result, Ok(Poll::Pending));
         if let Err(message) = result {
@@ -369,14 +369,14 @@ impl World {
         if self.dying(node) {
             self.kill(node);
         }
-        let blow = lock(&self.0).burn(node);
-        if let Some(blow) = blow {
-            blow();
+        let callback = lock(&self.0).count_poll(node);
+        if let Some(callback) = callback {
+            callback();
         }
         if livelock { Step::Livelock(name) } else { Step::Ran(node) }
     }
 
-    /// Runs until `done` says so, virtual time passes `until`, or nothing is left to do.
+    /// Runs until `done` returns true, the time passes `until`, or the world is idle or in a livelock.
     pub fn run(&self, until: Nanos, mut done: impl FnMut(Step) -> bool) -> Step {
         self.enter(|| {
             loop {
@@ -389,13 +389,13 @@ impl World {
     }
 }
 
-impl Core {
-    fn seat(&mut self, node: Node) -> &mut Seat {
+impl Executor {
+    fn node_state(&mut self, node: Node) -> &mut NodeState {
         let seed = self.seed;
-        self.nodes.entry(node).or_insert_with(|| Seat {
+        self.nodes.entry(node).or_insert_with(|| NodeState {
             clock: Clock::default(),
-            random: Stream::new(seed, &format!("node {}", node.0)),
-            life: 0,
+            random: RandomStream::new(seed, &format!("node {}", node.0)),
+            incarnation: 0,
             paused: false,
             suspended: false,
             dying: false,
@@ -404,25 +404,25 @@ impl Core {
         })
     }
 
-    /// One poll of the node less; what is to be done now.
-    fn burn(&mut self, node: Node) -> Option<Blow> {
-        let (polls, _) = self.fuses.get_mut(&node)?;
+    /// Counts one poll of the node, and returns its callback if that is due.
+    fn count_poll(&mut self, node: Node) -> Option<Callback> {
+        let (polls, _) = self.poll_callbacks.get_mut(&node)?;
         *polls = polls.saturating_sub(1);
         if *polls > 0 {
             return None;
         }
-        Some(self.fuses.remove(&node)?.1)
+        Some(self.poll_callbacks.remove(&node)?.1)
     }
 
     fn note_of(&mut self, node: Node, what: &'static str, a: u64, b: u64) {
         self.trace.note(self.now, node, what, a, b);
     }
 
-    fn start(&mut self, node: Node, name: &'static str, body: Body) {
+    fn start(&mut self, node: Node, name: &'static str, body: TaskFuture) {
         let id = self.tasks_made;
         self.tasks_made += 1;
-        let alarm = Arc::new(Alarm { task: id, queued: AtomicBool::new(true), woken: self.woken.clone() });
-        self.tasks.insert(id, Task { node, name, body: Some(body), alarm });
+        let task_waker = Arc::new(TaskWaker { task: id, queued: AtomicBool::new(true), woken: self.woken.clone() });
+        self.tasks.insert(id, Task { node, name, body: Some(body), task_waker });
         self.ready.push_back(id);
     }
 
@@ -437,9 +437,9 @@ impl Core {
             let Some(id) = self.ready.remove(at) else { break };
             // A task may have ended, or died with its node, since it was woken.
             let Some(node) = self.tasks.get(&id).map(|task| task.node) else { continue };
-            let seat = self.seat(node);
-            if seat.paused {
-                seat.parked.push(id);
+            let state = self.node_state(node);
+            if state.paused {
+                state.parked.push(id);
                 continue;
             }
             return Some(id);
@@ -452,12 +452,12 @@ impl Core {
         let Some(((when, number), timer)) = self.timers.pop_first() else { return Step::Idle };
         self.now = self.now.max(when);
         let now = self.now;
-        let seat = self.seat(timer.node);
-        if seat.suspended {
-            seat.asleep.push((number, timer));
-        } else if seat.clock.monotonic(now) < timer.local {
-            // The node's clock stood still meanwhile.
-            let again = seat.clock.when(timer.local).max(now + 1);
+        let state = self.node_state(timer.node);
+        if state.suspended {
+            state.asleep.push((number, timer));
+        } else if state.clock.monotonic(now) < timer.local {
+            // The node was suspended after the timer was set.
+            let again = state.clock.when(timer.local).max(now + 1);
             self.timers.insert((again, number), timer);
         } else {
             timer.waker.wake();
@@ -470,47 +470,47 @@ impl rt::World for World {
     fn now(&self) -> rt::Instant {
         let mut core = lock(&self.0);
         let now = core.now;
-        rt::Instant(core.current.map_or(now, |(node, _)| core.seat(node).clock.monotonic(now)))
+        rt::Instant(core.current.map_or(now, |(node, _)| core.node_state(node).clock.monotonic(now)))
     }
 
     fn wall(&self) -> u64 {
         let mut core = lock(&self.0);
         let now = core.now;
         let wall = match core.current {
-            Some((node, _)) => core.seat(node).clock.wall(now),
+            Some((node, _)) => core.node_state(node).clock.wall(now),
             None => Clock::default().wall(now),
         };
-        wall + core.later_millis
+        wall + core.wall_offset_millis
     }
 
     fn random(&self) -> u64 {
         let mut core = lock(&self.0);
         match core.current {
-            Some((node, _)) => core.seat(node).random.bits(),
+            Some((node, _)) => core.node_state(node).random.bits(),
             None => core.picks.bits(),
         }
     }
 
-    fn spawn(&self, name: &'static str, task: Body) {
+    fn spawn(&self, name: &'static str, task: TaskFuture) {
         let mut core = lock(&self.0);
-        let (node, life) = core.current.unwrap_or_default();
-        if core.seat(node).life == life || node == Node::default() {
+        let (node, incarnation) = core.current.unwrap_or_default();
+        if core.node_state(node).incarnation == incarnation || node == Node::default() {
             return core.start(node, name, task);
         }
-        // Something that died with its node started this while it was dropped. The world is unlocked before it is dropped in turn.
+        // A destructor of a killed task called `spawn`. Drop the new task without holding the lock.
         drop(core);
         drop(task);
     }
 
     fn wake_at(&self, when: rt::Instant, waker: Waker) {
         let mut core = lock(&self.0);
-        let (node, life) = core.current.unwrap_or_default();
-        if core.seat(node).life != life && node != Node::default() {
+        let (node, incarnation) = core.current.unwrap_or_default();
+        if core.node_state(node).incarnation != incarnation && node != Node::default() {
             return;
         }
         let (now, number) = (core.now, core.timers_made);
         core.timers_made += 1;
-        let at = core.seat(node).clock.when(when.0).max(now);
+        let at = core.node_state(node).clock.when(when.0).max(now);
         core.timers.insert((at, number), Timer { node, local: when.0, waker });
     }
 }

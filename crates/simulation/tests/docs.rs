@@ -22,7 +22,7 @@ fn every_part_has_its_row() {
         let row = fault_row(fault);
         assert!(page.contains(&format!("\n{row}\n")), "docs/simulation.md lacks a row `{row}`");
     }
-    let works = workloads::ALL.iter().map(|work| (work.name, work.says));
+    let works = workloads::ALL.iter().map(|work| (work.name, work.description));
     let properties = invariants::ALL.iter().map(|invariant| (invariant.name, invariant.description));
     let bugs = api::injected_bugs::Bug::ALL.iter().map(|bug| (bug.name(), bug.description()));
     for (name, says) in works.chain(properties).chain(bugs) {

@@ -82,7 +82,7 @@ fn leaks() -> Vec<String> {
 
 #[test]
 fn no_task_touches_the_machine() {
-    simulation::world::poll_hook::watch(|within| WITHIN.set(within));
+    simulation::world::poll_hook::install(|within| WITHIN.set(within));
     for seed in 500..503 {
         let size = Size { members: 3, nodes: 2, span: 8_000 };
         for sessions in [SessionKind::Simulated, SessionKind::Quic] {

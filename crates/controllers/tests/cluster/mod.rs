@@ -208,12 +208,12 @@ impl Cluster {
         for controller in all() {
             for key in (controller.all)(&view) {
                 let Decision { drafts, .. } = controller.decision(Context { view: &view, now: self.now }, &key);
-                assert!(drafts.is_empty(), "{} is not at rest at {key}: {drafts:?}", controller.name);
+                assert!(drafts.is_empty(), "{} has not converged at {key}: {drafts:?}", controller.name);
             }
         }
         for (number, key, view, now, drafts) in self.made.drain(..) {
             let again = all()[number].decision(Context { view: &view, now }, &key);
-            assert_eq!(again.drafts, drafts, "{} decides otherwise at {key}", all()[number].name);
+            assert_eq!(again.drafts, drafts, "{} is not reproducible at {key}", all()[number].name);
         }
     }
 

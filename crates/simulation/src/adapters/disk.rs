@@ -1,59 +1,60 @@
-//! The twin of `store::disk::Disk`: files in memory that know what was promised. A power loss keeps what was promised and
-//! tears, reorders or loses the rest. It never breaks a promise unless it is told to, and then it knows whether a reader could tell;
-//! it never keeps time of its own: it owes it.
+//! The simulated `store::disk::Disk`: in-memory files that track which bytes are durable.
+//!
+//! A power loss keeps durable data and tears, reorders or loses the rest. Only injected faults damage durable data.
+//! Calls return at once and accumulate latency, for which the caller then sleeps.
 use crate::world::World;
 use crate::world::clock::Nanos;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::disk::{Disk, DiskError};
 
-/// What a device writes at once: a torn write is torn between such blocks (or keeps a prefix of bytes at its end).
+/// The unit of atomic writes. A torn write loses whole blocks, or keeps only a prefix of its bytes.
 const BLOCK_BYTES: usize = 512;
-/// The device itself, shared by the lives of its node.
+/// A disk device. It outlives the processes of its node.
 #[derive(Clone)]
 pub struct Device(Arc<Mutex<DiskState>>);
 
-/// The disk as one life of the node sees it. Once the node has crashed it answers nothing but errors.
+/// One process's handle to the device. After a crash, every call fails.
 pub struct SimulatedDisk {
     device: Device,
-    life: u32,
+    incarnation: u32,
 }
 
 struct DiskState {
     world: World,
     node: Node,
-    random: Stream,
-    life: u32,
+    random: RandomStream,
+    incarnation: u32,
     files: BTreeMap<u64, File>,
     files_made: u64,
     /// The directory as a reader sees it.
     names: BTreeMap<String, u64>,
-    /// The directory as it was before `renames`.
-    names_kept: BTreeMap<String, u64>,
-    /// Changes of the directory, in order, each with the time from which it is promised.
-    changes: Vec<(Nanos, Change)>,
-    owed: Nanos,
+    /// The durable directory, without `changes`.
+    durable_names: BTreeMap<String, u64>,
+    /// Pending directory changes in order, each with the time at which it becomes durable.
+    changes: Vec<(Nanos, DirectoryChange)>,
+    latency: Nanos,
     mean: Nanos,
     stalled_until: Nanos,
-    room: Option<usize>,
+    free_bytes: Option<usize>,
     read_only: bool,
-    /// Crash (losing what is not promised) when so many more writes and syncs have been done.
-    armed: Option<u32>,
-    /// Syncs answer and promise nothing.
+    /// The number of writes and syncs until an injected power loss.
+    writes_until_power_loss: Option<u32>,
+    /// Syncs succeed but make nothing durable.
     lying: bool,
-    /// The next write lands somewhere else.
-    stray: bool,
-    /// The place where a write should have landed: file, first byte.
+    /// The next append is misdirected.
+    misdirect: bool,
+    /// The intended file and offset of each misdirected write.
     missed: Vec<(u64, usize)>,
-    /// It may have lost what it promised without leaving a trace that a reader could see.
-    forgot: bool,
+    /// Synced data may be lost in a way that a reader cannot detect.
+    silent_loss: bool,
     bytes_lost: u64,
 }
 
-enum Change {
+enum DirectoryChange {
     Create(String, u64),
     Rename(String, String),
     Remove(String),
@@ -62,8 +63,8 @@ enum Change {
 #[derive(Default)]
 struct File {
     bytes: Vec<u8>,
-    /// (time, length): from that time on the first `length` bytes are promised. In order of time.
-    promises: Vec<(Nanos, usize)>,
+    /// Pending syncs as (time, length), sorted by time. At that time the first `length` bytes become durable.
+    pending_syncs: Vec<(Nanos, usize)>,
     kept: usize,
 }
 
@@ -78,55 +79,55 @@ impl Device {
             world: world.clone(),
             node,
             random: world.stream(&format!("disk {}", node.0)),
-            life: 0,
+            incarnation: 0,
             files: BTreeMap::new(),
             files_made: 0,
             names: BTreeMap::new(),
-            names_kept: BTreeMap::new(),
+            durable_names: BTreeMap::new(),
             changes: Vec::new(),
-            owed: 0,
+            latency: 0,
             mean,
             stalled_until: 0,
-            room: None,
+            free_bytes: None,
             read_only: false,
-            armed: None,
+            writes_until_power_loss: None,
             lying: false,
-            stray: false,
+            misdirect: false,
             missed: Vec::new(),
-            forgot: false,
+            silent_loss: false,
             bytes_lost: 0,
         })))
     }
 
-    /// Puts files on it that have been there for ever.
-    pub fn hold(&self, files: &Files) {
-        let mut platter = self.lock();
+    /// Adds files that are already durable.
+    pub fn preload(&self, files: &Files) {
+        let mut state = self.lock();
         for (name, bytes) in files {
-            let id = platter.files_made;
-            platter.files_made += 1;
-            platter.files.insert(id, File { bytes: bytes.clone(), promises: Vec::new(), kept: bytes.len() });
-            platter.names.insert(name.clone(), id);
-            platter.names_kept.insert(name.clone(), id);
+            let id = state.files_made;
+            state.files_made += 1;
+            state.files.insert(id, File { bytes: bytes.clone(), pending_syncs: Vec::new(), kept: bytes.len() });
+            state.names.insert(name.clone(), id);
+            state.durable_names.insert(name.clone(), id);
         }
     }
 
-    /// Opens the disk for a new life of the node.
+    /// Opens the disk for a new process.
     #[must_use]
     pub fn open(&self) -> Arc<dyn Disk> {
-        let mut platter = self.lock();
-        platter.life += 1;
-        Arc::new(SimulatedDisk { device: self.clone(), life: platter.life })
+        let mut state = self.lock();
+        state.incarnation += 1;
+        Arc::new(SimulatedDisk { device: self.clone(), incarnation: state.incarnation })
     }
 
-    /// The process ends: its handle is dead, but what it wrote is with the system and stays.
+    /// Simulates a process exit: the handle becomes invalid, but unsynced data remains in the page cache.
     pub fn stop(&self) {
-        let mut platter = self.lock();
-        platter.life += 1;
-        platter.owed = 0;
-        platter.armed = None;
+        let mut state = self.lock();
+        state.incarnation += 1;
+        state.latency = 0;
+        state.writes_until_power_loss = None;
     }
 
-    /// The power goes: what was not promised is torn, kept or lost, by the seed.
+    /// Simulates a power loss. The seed decides whether unsynced data is torn, kept or lost.
     pub fn lose_power(&self) {
         self.lock().lose_power();
     }
@@ -136,9 +137,9 @@ impl Device {
         self.lock().stalled_until = until;
     }
 
-    /// Room for so many more bytes; `None`: for all.
-    pub fn set_room(&self, room: Option<usize>) {
-        self.lock().room = room;
+    /// Sets the free space in bytes. `None` is unlimited.
+    pub fn set_free_bytes(&self, free_bytes: Option<usize>) {
+        self.lock().free_bytes = free_bytes;
     }
 
     /// Refuses every write from now on, or allows it again.
@@ -146,57 +147,57 @@ impl Device {
         self.lock().read_only = read_only;
     }
 
-    /// Loses power in the middle of the `writes`-th write or sync from now, and kills the node; `None`: does not.
-    pub fn arm(&self, writes: Option<u32>) {
-        self.lock().armed = writes;
+    /// Schedules a power loss that kills the node during a write or sync, after `writes` more of them. `None` cancels
+    /// it.
+    pub fn lose_power_after(&self, writes: Option<u32>) {
+        self.lock().writes_until_power_loss = writes;
     }
 
-    /// From now on a sync returns and promises nothing; or it keeps its word again from now on, for what is synced then.
-    pub fn lie(&self, lying: bool) {
+    /// While `lying` is true, syncs succeed but make nothing durable.
+    pub fn set_lying(&self, lying: bool) {
         self.lock().lying = lying;
     }
 
-    /// The next bytes that are written land somewhere else on the device, over what is there, and where they belong are zeros; or
-    /// they do not.
-    pub fn stray(&self, stray: bool) {
-        self.lock().stray = stray;
+    /// If true, the next append overwrites a random position on the device and leaves zeros at its intended position.
+    pub fn set_misdirect(&self, misdirect: bool) {
+        self.lock().misdirect = misdirect;
     }
 
-    /// Whether it has lost what it promised in a way that nobody who reads it can tell from a write that was never finished.
+    /// Whether synced data may be lost in a way that looks like an unfinished write.
     #[must_use]
-    pub fn forgot(&self) -> bool {
-        self.lock().forgot
+    pub fn lost_data_silently(&self) -> bool {
+        self.lock().silent_loss
     }
 
-    /// Whoever uses it goes on as if nothing had been lost.
-    pub fn forgive(&self) {
-        self.lock().forgot = false;
+    /// Resets the record of undetectable data loss.
+    pub fn clear_silent_loss(&self) {
+        self.lock().silent_loss = false;
     }
 
-    /// Turns one bit of one file that has bytes, by the seed. False if all are empty.
-    pub fn flip(&self) -> bool {
-        let mut platter = self.lock();
-        let platter = &mut *platter;
-        let full: Vec<u64> = platter.names.values().copied().filter(|id| !platter.files[id].bytes.is_empty()).collect();
+    /// Flips one random bit in a file. Returns false if all files are empty.
+    pub fn flip_bit(&self) -> bool {
+        let mut state = self.lock();
+        let state = &mut *state;
+        let full: Vec<u64> = state.names.values().copied().filter(|id| !state.files[id].bytes.is_empty()).collect();
         if full.is_empty() {
             return false;
         }
-        let id = *platter.random.pick(&full);
-        let Some(file) = platter.files.get_mut(&id) else { return false };
-        let at = usize::try_from(platter.random.below(file.bytes.len() as u64)).unwrap_or(0);
-        file.bytes[at] ^= 1 << platter.random.below(8);
-        platter.world.note("bit flipped", id, at as u64);
+        let id = *state.random.pick(&full);
+        let Some(file) = state.files.get_mut(&id) else { return false };
+        let at = usize::try_from(state.random.below(file.bytes.len() as u64)).unwrap_or(0);
+        file.bytes[at] ^= 1 << state.random.below(8);
+        state.world.note("bit flipped", id, at as u64);
         true
     }
 
     /// All files as a process that opened the disk now would find them, by name.
     #[must_use]
     pub fn files(&self) -> Files {
-        let platter = self.lock();
-        platter.names.iter().map(|(name, id)| (name.clone(), platter.files[id].bytes.clone())).collect()
+        let state = self.lock();
+        state.names.iter().map(|(name, id)| (name.clone(), state.files[id].bytes.clone())).collect()
     }
 
-    /// Bytes that power losses took, so far.
+    /// The total number of bytes lost in power losses.
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.lock().bytes_lost
@@ -208,20 +209,20 @@ impl Device {
 }
 
 impl DiskState {
-    /// Keeps what is promised by now.
+    /// Makes the syncs and directory changes durable whose time has come.
     fn settle(&mut self) {
         let now = self.world.time();
         for file in self.files.values_mut() {
-            while let Some((when, length)) = file.promises.first().copied()
+            while let Some((when, length)) = file.pending_syncs.first().copied()
                 && when <= now
             {
                 file.kept = file.kept.max(length);
-                file.promises.remove(0);
+                file.pending_syncs.remove(0);
             }
         }
         while self.changes.first().is_some_and(|(when, _)| *when <= now) {
             let (_, change) = self.changes.remove(0);
-            if let Some(id) = change.apply(&mut self.names_kept) {
+            if let Some(id) = change.apply(&mut self.durable_names) {
                 self.files.remove(&id);
             }
         }
@@ -229,19 +230,19 @@ impl DiskState {
 
     fn lose_power(&mut self) {
         self.settle();
-        self.forgot |= self.lying;
-        self.life += 1;
-        self.owed = 0;
-        self.armed = None;
+        self.silent_loss |= self.lying;
+        self.incarnation += 1;
+        self.latency = 0;
+        self.writes_until_power_loss = None;
         let kept = self.random.below(self.changes.len() as u64 + 1);
-        let mut names = std::mem::take(&mut self.names_kept);
+        let mut names = std::mem::take(&mut self.durable_names);
         for (_, change) in std::mem::take(&mut self.changes).into_iter().take(usize::try_from(kept).unwrap_or(0)) {
             change.apply(&mut names);
         }
         let ids: BTreeSet<u64> = names.values().copied().collect();
         self.files.retain(|id, _| ids.contains(id));
         self.names = names.clone();
-        self.names_kept = names;
+        self.durable_names = names;
         for file in self.files.values_mut() {
             let before = file.bytes.len();
             file.tear(&mut self.random);
@@ -250,24 +251,24 @@ impl DiskState {
         self.world.note("power lost", u64::from(self.node.0), self.bytes_lost);
     }
 
-    /// Every call that writes passes here; it is then promised from the time returned.
+    /// Adds the latency of a writing call. Returns the time at which its effect can be durable.
     fn write(&mut self, what: &'static str, name: &str, size: usize) -> Result<Nanos, DiskError> {
         self.settle();
         if self.read_only {
             return Err(DiskError::ReadOnly);
         }
         let now = self.world.time();
-        let stalled = self.stalled_until.saturating_sub(now).saturating_sub(self.owed);
-        self.owed += self.random.around(self.mean) + size as u64 / 2 + stalled;
+        let stalled = self.stalled_until.saturating_sub(now).saturating_sub(self.latency);
+        self.latency += self.random.around(self.mean) + size as u64 / 2 + stalled;
         self.world.note(what, hash(name.as_bytes()), size as u64);
-        // Half of what is owed: the caller may count the time by a clock that runs a little faster than true time.
-        Ok(now + self.owed / 2)
+        // Use half the latency, because the caller's clock may run slightly faster than virtual time.
+        Ok(now + self.latency / 2)
     }
 
-    /// The armed crash, after a write has been done but before anything of it is promised.
-    fn strike(&mut self) -> Result<(), DiskError> {
-        let Some(left) = self.armed else { return Ok(()) };
-        self.armed = left.checked_sub(1);
+    /// Counts down to the scheduled power loss. It happens after a write is done but before it is durable.
+    fn count_down(&mut self) -> Result<(), DiskError> {
+        let Some(left) = self.writes_until_power_loss else { return Ok(()) };
+        self.writes_until_power_loss = left.checked_sub(1);
         if left > 0 {
             return Ok(());
         }
@@ -276,11 +277,11 @@ impl DiskState {
         Err(crashed())
     }
 
-    /// What an append does to a device that strays: the file has grown, by zeros, and the bytes are over others.
-    fn astray(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        self.stray = false;
+    /// Performs a misdirected append: the file grows by zeros, and the bytes overwrite other data.
+    fn misdirected_append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        self.misdirect = false;
         let id = self.names.get(name).copied().ok_or_else(|| DiskError::Missing(name.to_owned()))?;
-        let file = self.files.get_mut(&id).expect("a name has a file");
+        let file = self.files.get_mut(&id).expect("every directory entry has a file");
         self.missed.push((id, file.bytes.len()));
         file.bytes.resize(file.bytes.len() + bytes.len(), 0);
         let hosts: Vec<u64> = self.names.values().copied().filter(|id| !self.files[id].bytes.is_empty()).collect();
@@ -288,27 +289,27 @@ impl DiskState {
         let Some(file) = self.files.get_mut(&host) else { return Ok(()) };
         let blocks = file.bytes.len().div_ceil(BLOCK_BYTES) as u64;
         let at = usize::try_from(self.random.below(blocks)).unwrap_or(0) * BLOCK_BYTES;
-        let room = bytes.len().min(file.bytes.len() - at);
-        file.bytes[at..at + room].copy_from_slice(&bytes[..room]);
+        let free_bytes = bytes.len().min(file.bytes.len() - at);
+        file.bytes[at..at + free_bytes].copy_from_slice(&bytes[..free_bytes]);
         self.world.note("write astray", host, at as u64);
         Ok(())
     }
 
     fn file(&mut self, name: &str) -> Result<&mut File, DiskError> {
         let id = self.names.get(name).ok_or_else(|| DiskError::Missing(name.to_owned()))?;
-        Ok(self.files.get_mut(id).expect("a name has a file"))
+        Ok(self.files.get_mut(id).expect("every directory entry has a file"))
     }
 
-    fn change(&mut self, what: &'static str, name: &str, change: Change) -> Result<(), DiskError> {
-        let promised = self.write(what, name, 0)?;
+    fn change(&mut self, what: &'static str, name: &str, change: DirectoryChange) -> Result<(), DiskError> {
+        let durable_at = self.write(what, name, 0)?;
         change.apply(&mut self.names);
-        self.changes.push((promised, change));
-        self.strike()
+        self.changes.push((durable_at, change));
+        self.count_down()
     }
 }
 
-impl Change {
-    /// The file that has no name any more.
+impl DirectoryChange {
+    /// Returns the file that this change unlinks, if any.
     fn apply(&self, names: &mut BTreeMap<String, u64>) -> Option<u64> {
         match self {
             Self::Create(name, id) => names.insert(name.clone(), *id),
@@ -319,9 +320,9 @@ impl Change {
 }
 
 impl File {
-    /// What a power loss makes of the bytes that are not promised: all, none, a prefix, or blocks of which some are zero.
-    fn tear(&mut self, random: &mut Stream) {
-        self.promises.clear();
+    /// Applies a power loss to the unsynced bytes: keeps all, none or a prefix, or zeroes random blocks.
+    fn tear(&mut self, random: &mut RandomStream) {
+        self.pending_syncs.clear();
         let open = self.bytes.len() - self.kept;
         if open == 0 {
             return;
@@ -344,7 +345,7 @@ impl File {
                 }
             }
         }
-        // What survived is on the platter now and cannot be lost a second time.
+        // The surviving bytes are durable now.
         self.kept = self.bytes.len();
     }
 }
@@ -354,98 +355,97 @@ fn crashed() -> DiskError {
 }
 
 impl SimulatedDisk {
-    fn platter(&self) -> Result<MutexGuard<'_, DiskState>, DiskError> {
-        let platter = self.device.lock();
-        if platter.life == self.life { Ok(platter) } else { Err(crashed()) }
+    fn state(&self) -> Result<MutexGuard<'_, DiskState>, DiskError> {
+        let state = self.device.lock();
+        if state.incarnation == self.incarnation { Ok(state) } else { Err(crashed()) }
     }
 }
 
 impl Disk for SimulatedDisk {
     fn list(&self) -> Result<Vec<String>, DiskError> {
-        Ok(self.platter()?.names.keys().cloned().collect())
+        Ok(self.state()?.names.keys().cloned().collect())
     }
 
     fn create(&self, name: &str) -> Result<(), DiskError> {
-        let mut platter = self.platter()?;
-        if platter.names.contains_key(name) {
+        let mut state = self.state()?;
+        if state.names.contains_key(name) {
             return Err(DiskError::Exists(name.to_owned()));
         }
-        let id = platter.files_made;
-        platter.files_made += 1;
-        platter.files.insert(id, File::default());
-        platter.change("disk create", name, Change::Create(name.to_owned(), id))
+        let id = state.files_made;
+        state.files_made += 1;
+        state.files.insert(id, File::default());
+        state.change("disk create", name, DirectoryChange::Create(name.to_owned(), id))
     }
 
     fn len(&self, name: &str) -> Result<u64, DiskError> {
-        Ok(self.platter()?.file(name)?.bytes.len() as u64)
+        Ok(self.state()?.file(name)?.bytes.len() as u64)
     }
 
     fn append(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        let mut platter = self.platter()?;
-        platter.file(name)?;
-        platter.write("disk append", name, bytes.len())?;
-        let room = platter.room.unwrap_or(usize::MAX);
-        let fits = bytes.len().min(room);
-        platter.room = platter.room.map(|room| room - fits);
-        if platter.stray && fits > 0 {
-            platter.astray(name, &bytes[..fits])?;
+        let mut state = self.state()?;
+        state.file(name)?;
+        state.write("disk append", name, bytes.len())?;
+        let free_bytes = state.free_bytes.unwrap_or(usize::MAX);
+        let fits = bytes.len().min(free_bytes);
+        state.free_bytes = state.free_bytes.map(|free_bytes| free_bytes - fits);
+        if state.misdirect && fits > 0 {
+            state.misdirected_append(name, &bytes[..fits])?;
         } else {
-            platter.file(name)?.bytes.extend_from_slice(&bytes[..fits]);
+            state.file(name)?.bytes.extend_from_slice(&bytes[..fits]);
         }
-        platter.strike()?;
+        state.count_down()?;
         if fits < bytes.len() { Err(DiskError::Full) } else { Ok(()) }
     }
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> Result<Vec<u8>, DiskError> {
-        let mut platter = self.platter()?;
-        let bytes = &platter.file(name)?.bytes;
+        let mut state = self.state()?;
+        let bytes = &state.file(name)?.bytes;
         let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
         Ok(bytes[start..start.saturating_add(length).min(bytes.len())].to_vec())
     }
 
     fn sync(&self, name: &str) -> Result<(), DiskError> {
-        let mut platter = self.platter()?;
-        platter.file(name)?;
-        let promised = platter.write("disk sync", name, 0)?;
-        if !platter.lying {
-            let file = platter.file(name)?;
-            file.promises.push((promised, file.bytes.len()));
+        let mut state = self.state()?;
+        state.file(name)?;
+        let durable_at = state.write("disk sync", name, 0)?;
+        if !state.lying {
+            let file = state.file(name)?;
+            file.pending_syncs.push((durable_at, file.bytes.len()));
         }
-        platter.strike()
+        state.count_down()
     }
 
     fn truncate(&self, name: &str, length: u64) -> Result<(), DiskError> {
-        let mut platter = self.platter()?;
-        platter.file(name)?;
-        platter.write("disk truncate", name, 0)?;
-        let id = platter.names.get(name).copied().unwrap_or_default();
-        platter.forgot |= platter.missed.iter().any(|(file, at)| *file == id && *at as u64 >= length);
-        let file = platter.file(name)?;
-        // Shortening takes effect at once: a cut that is lost again would have to come with the bytes it cut, and those were
-        // promised or not on their own account.
+        let mut state = self.state()?;
+        state.file(name)?;
+        state.write("disk truncate", name, 0)?;
+        let id = state.names.get(name).copied().unwrap_or_default();
+        state.silent_loss |= state.missed.iter().any(|(file, at)| *file == id && *at as u64 >= length);
+        let file = state.file(name)?;
+        // Truncation is durable at once. Undoing it would require keeping the removed bytes and their sync state.
         file.bytes.truncate(usize::try_from(length).unwrap_or(usize::MAX));
-        file.promises.clear();
+        file.pending_syncs.clear();
         file.kept = file.bytes.len();
-        platter.strike()
+        state.count_down()
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
-        let mut platter = self.platter()?;
-        platter.file(from)?;
-        platter.change("disk rename", from, Change::Rename(from.to_owned(), to.to_owned()))
+        let mut state = self.state()?;
+        state.file(from)?;
+        state.change("disk rename", from, DirectoryChange::Rename(from.to_owned(), to.to_owned()))
     }
 
     fn remove(&self, name: &str) -> Result<(), DiskError> {
-        let mut platter = self.platter()?;
-        platter.file(name)?;
-        let id = platter.names.get(name).copied().unwrap_or_default();
-        platter.forgot |= platter.missed.contains(&(id, 0));
-        platter.change("disk remove", name, Change::Remove(name.to_owned()))
+        let mut state = self.state()?;
+        state.file(name)?;
+        let id = state.names.get(name).copied().unwrap_or_default();
+        state.silent_loss |= state.missed.contains(&(id, 0));
+        state.change("disk remove", name, DirectoryChange::Remove(name.to_owned()))
     }
 
     fn simulated_latency(&self) -> Duration {
-        let Ok(mut platter) = self.platter() else { return Duration::ZERO };
-        Duration::from_nanos(std::mem::take(&mut platter.owed))
+        let Ok(mut state) = self.state() else { return Duration::ZERO };
+        Duration::from_nanos(std::mem::take(&mut state.latency))
     }
 }
 

@@ -1,9 +1,11 @@
-//! The twin of a worker's machine: images, sandboxes, containers with programs that run, end and crash by the seed. It outlives the
-//! agent's process, as shims do, and dies with the machine's power. It decides nothing: it does what the agent asks, or fails to.
+//! A simulated worker machine with images, sandboxes and containers. The seed decides when operations fail and
+//! containers crash.
+//!
+//! Containers survive a restart of the agent, as they do under real shims, but not a reboot.
 use super::host_faults::HostFaults;
 use crate::world::World;
 use crate::world::clock::Nanos;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
 use node::pod::resources::Limits;
 use node::runtime::{ContainerSpec, ContainerView, End, SandboxSpec, SandboxView};
@@ -12,56 +14,56 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// How a machine behaves, drawn from the seed.
+/// The latencies and failure rates of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct FailureRates {
-    /// Milliseconds that a pull, and anything else, takes on average.
+    /// The mean duration of an image pull. The next field covers all other operations.
     pub pull_millis: u64,
     pub work_millis: u64,
-    /// Of a thousand operations so many fail, and of a thousand containers so many end by themselves.
+    /// Failures for each 1,000 operations. The next field gives crashes for each 1,000 containers.
     pub failing: u64,
     pub crashing: u64,
 }
 
 impl FailureRates {
-    /// Nothing fails any more.
+    /// Returns the same latencies without failures or crashes.
     #[must_use]
-    pub fn calm(self) -> Self {
+    pub fn without_failures(self) -> Self {
         Self { failing: 0, crashing: 0, ..self }
     }
 }
 
-/// A container's life, as it was in fact.
+/// The period in which a container really ran.
 #[derive(Clone, Debug)]
-pub struct Life {
+pub struct ContainerRun {
     pub machine: Node,
     pub uid: String,
     pub container: String,
     pub from: Nanos,
-    /// `None`: it runs.
+    /// `None` while it is running.
     pub to: Option<Nanos>,
 }
 
-/// Cloning it clones the handle.
+/// A shared handle to a machine.
 #[derive(Clone)]
 pub struct Machine(Arc<Mutex<MachineState>>);
 
 pub(crate) struct MachineState {
     pub(crate) world: World,
-    /// Where its containers' tasks run.
-    seat: Node,
-    pub(crate) random: Stream,
-    pub(crate) temper: FailureRates,
+    /// The simulated node that runs the containers' tasks.
+    host: Node,
+    pub(crate) random: RandomStream,
+    pub(crate) rates: FailureRates,
     pub(crate) boots: u32,
-    /// How often another machine has taken its place.
+    /// The number of reinstalls.
     installs: u32,
     pub(crate) images: BTreeSet<String>,
-    /// Held by each pull that is under way.
+    /// Each running pull holds a clone.
     pub(crate) pull: Arc<()>,
     sandboxes: BTreeMap<String, Sandbox>,
     made: u64,
     changed: Option<UnboundedSender<String>>,
-    lives: Vec<Life>,
+    lives: Vec<ContainerRun>,
     faults: HostFaults,
 }
 
@@ -77,19 +79,19 @@ struct Container {
     spec: ContainerSpec,
     started: Option<u64>,
     end: Option<End>,
-    /// Its place in `lives`.
+    /// The index of the container's run in `lives`.
     life: usize,
 }
 
 impl Machine {
-    /// A machine whose containers' tasks run on `seat`.
+    /// Creates a machine whose containers run as tasks of the given node.
     #[must_use]
-    pub fn new(world: &World, seat: Node, temper: FailureRates) -> Self {
+    pub fn new(world: &World, host: Node, rates: FailureRates) -> Self {
         Self(Arc::new(Mutex::new(MachineState {
             world: world.clone(),
-            seat,
-            random: world.stream(&format!("machine {}", seat.0)),
-            temper,
+            host,
+            random: world.stream(&format!("machine {}", host.0)),
+            rates,
             boots: 1,
             installs: 0,
             images: BTreeSet::new(),
@@ -110,208 +112,205 @@ impl Machine {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on it behaves so.
-    pub fn set_temper(&self, temper: FailureRates) {
-        self.lock().temper = temper;
+    pub fn set_failure_rates(&self, rates: FailureRates) {
+        self.lock().rates = rates;
     }
 
-    /// How often it was started.
     #[must_use]
     pub fn boots(&self) -> u32 {
         self.lock().boots
     }
 
-    /// Its power goes and comes: nothing runs any more. The agent's process ends too, and is the caller's to end.
+    /// Stops all sandboxes and containers, as a power cycle does. The caller must kill the agent.
     pub fn reboot(&self) {
-        let (world, seat) = {
-            let mut hull = self.lock();
-            hull.boots += 1;
-            hull.changed = None;
-            let ids: Vec<String> = hull.sandboxes.keys().cloned().collect();
+        let (world, host) = {
+            let mut state = self.lock();
+            state.boots += 1;
+            state.changed = None;
+            let ids: Vec<String> = state.sandboxes.keys().cloned().collect();
             for id in ids {
-                hull.halt(&id, 255, "ContainerStatusUnknown");
+                state.halt(&id, 255, "ContainerStatusUnknown");
             }
-            (hull.world.clone(), hull.seat)
+            (state.world.clone(), state.host)
         };
-        world.kill(seat);
+        world.kill(host);
     }
 
-    /// It is lost, and another with nothing on it takes its place. The agent's process is the caller's to end.
+    /// Replaces the machine with an empty one. The caller must kill the agent.
     pub fn reinstall(&self) {
         self.reboot();
-        let mut hull = self.lock();
-        hull.installs += 1;
-        hull.images.clear();
-        hull.sandboxes.clear();
+        let mut state = self.lock();
+        state.installs += 1;
+        state.images.clear();
+        state.sandboxes.clear();
     }
 
-    /// How many machines there have been in this place before.
+    /// The number of reinstalls.
     #[must_use]
     pub fn installs(&self) -> u32 {
         self.lock().installs
     }
 
-    /// The lives of all containers so far.
+    /// Returns all container runs so far.
     #[must_use]
-    pub fn lives(&self) -> Vec<Life> {
+    pub fn lives(&self) -> Vec<ContainerRun> {
         self.lock().lives.clone()
     }
 
-    /// Everything on it, or of one pod.
+    /// Returns all sandboxes, or those of one pod.
     #[must_use]
     pub fn views(&self, uid: Option<&str>) -> Vec<SandboxView> {
-        let hull = self.lock();
-        let wanted = hull.sandboxes.iter().filter(|(_, sandbox)| uid.is_none_or(|uid| sandbox.spec.uid == uid));
+        let state = self.lock();
+        let wanted = state.sandboxes.iter().filter(|(_, sandbox)| uid.is_none_or(|uid| sandbox.spec.uid == uid));
         wanted.map(|(id, sandbox)| sandbox.view(id)).collect()
     }
 
-    /// The images that are here.
     pub(crate) fn images(&self) -> BTreeSet<String> {
         self.lock().images.clone()
     }
 
-    /// Whether an image is being pulled, for a pod that may be gone by now.
-    pub(crate) fn pulls(&self) -> bool {
+    /// Whether an image pull is running, possibly for a deleted pod.
+    pub(crate) fn is_pulling(&self) -> bool {
         Arc::strong_count(&self.lock().pull) > 1
     }
 
-    /// The machine's events go to the agent that asked last.
+    /// Subscribes to the uids of changed pods, replacing the previous subscriber.
     pub(crate) fn listen(&self) -> UnboundedReceiver<String> {
         let (sender, receiver) = unbounded_channel();
         self.lock().changed = Some(sender);
         receiver
     }
 
-    /// How long the next operation takes, and whether it fails.
-    pub(crate) fn fate(&self, mean: impl FnOnce(&FailureRates) -> u64) -> (Duration, bool) {
-        let mut hull = self.lock();
-        let temper = hull.temper;
-        let micros = hull.random.around(mean(&temper) * 1_000);
-        (Duration::from_micros(micros), hull.random.chance(temper.failing))
+    /// Draws the duration of the next operation, and whether it fails.
+    pub(crate) fn draw_operation(&self, mean: impl FnOnce(&FailureRates) -> u64) -> (Duration, bool) {
+        let mut state = self.lock();
+        let rates = state.rates;
+        let micros = state.random.around(mean(&rates) * 1_000);
+        (Duration::from_micros(micros), state.random.chance(rates.failing))
     }
 
-    /// The id that the next sandbox or container has.
+    /// Allocates the number of a new sandbox or container.
     pub(crate) fn number(&self) -> u64 {
-        let mut hull = self.lock();
-        hull.made += 1;
-        hull.made
+        let mut state = self.lock();
+        state.made += 1;
+        state.made
     }
 
     pub(crate) fn add_sandbox(&self, id: &str, spec: SandboxSpec, ips: Vec<String>) {
         let uid = spec.uid.clone();
-        let mut hull = self.lock();
+        let mut state = self.lock();
         let sandbox = Sandbox { spec, ready: true, ips, created: rt::wall(), containers: BTreeMap::new() };
-        hull.sandboxes.insert(id.to_owned(), sandbox);
-        hull.tell(&uid);
+        state.sandboxes.insert(id.to_owned(), sandbox);
+        state.notify(&uid);
     }
 
-    /// Ends all that runs in the sandbox; false if there is none.
+    /// Stops the sandbox and its containers. Returns false if it does not exist.
     pub(crate) fn stop_sandbox(&self, id: &str) -> bool {
-        let mut hull = self.lock();
-        hull.halt(id, 137, "Error");
-        let Some(sandbox) = hull.sandboxes.get_mut(id) else { return false };
+        let mut state = self.lock();
+        state.halt(id, 137, "Error");
+        let Some(sandbox) = state.sandboxes.get_mut(id) else { return false };
         sandbox.ips.clear();
         true
     }
 
     pub(crate) fn remove_sandbox(&self, id: &str) {
-        let mut hull = self.lock();
-        hull.halt(id, 137, "Error");
-        if let Some(sandbox) = hull.sandboxes.remove(id) {
-            hull.tell(&sandbox.spec.uid);
+        let mut state = self.lock();
+        state.halt(id, 137, "Error");
+        if let Some(sandbox) = state.sandboxes.remove(id) {
+            state.notify(&sandbox.spec.uid);
         }
     }
 
-    /// Makes a container in a sandbox that is there; its id.
+    /// Creates a container and returns its id, or `None` if the sandbox does not exist.
     pub(crate) fn create(&self, sandbox: &str, spec: ContainerSpec) -> Option<String> {
         let id = format!("{sandbox}.{}", self.number());
-        let mut hull = self.lock();
+        let mut state = self.lock();
         let container = Container { spec, started: None, end: None, life: usize::MAX };
-        hull.sandboxes.get_mut(sandbox)?.containers.insert(id.clone(), container);
+        state.sandboxes.get_mut(sandbox)?.containers.insert(id.clone(), container);
         Some(id)
     }
 
     /// Starts a container's program.
     pub(crate) fn start(&self, id: &str) -> Result<(), String> {
-        let mut hull = self.lock();
-        let hull = &mut *hull;
-        let now = hull.world.time();
-        let gone = || format!("container {id} is not here");
-        let sandbox = hull.sandboxes.get_mut(sandbox_of(id)).ok_or_else(gone)?;
+        let mut state = self.lock();
+        let state = &mut *state;
+        let now = state.world.time();
+        let not_found = || format!("container {id} not found");
+        let sandbox = state.sandboxes.get_mut(sandbox_of(id)).ok_or_else(not_found)?;
         if !sandbox.ready {
-            return Err("its sandbox has ended".into());
+            return Err("the sandbox is stopped".into());
         }
         let uid = sandbox.spec.uid.clone();
-        let container = sandbox.containers.get_mut(id).ok_or_else(gone)?;
+        let container = sandbox.containers.get_mut(id).ok_or_else(not_found)?;
         if container.started.is_some() || container.end.is_some() {
             return Ok(());
         }
         container.started = Some(rt::wall());
-        container.life = hull.lives.len();
-        let (machine, name) = (hull.seat, container.spec.name.clone());
-        let program = Program::read(&container.spec, &mut hull.random, hull.temper.crashing);
-        hull.lives.push(Life { machine, uid: uid.clone(), container: name, from: now, to: None });
-        hull.world.note_at(machine, "started", hash(uid.as_bytes()), u64::from(container.spec.attempt));
+        container.life = state.lives.len();
+        let (machine, name) = (state.host, container.spec.name.clone());
+        let program = Program::read(&container.spec, &mut state.random, state.rates.crashing);
+        state.lives.push(ContainerRun { machine, uid: uid.clone(), container: name, from: now, to: None });
+        state.world.note_at(machine, "started", hash(uid.as_bytes()), u64::from(container.spec.attempt));
         if let Some((after, code)) = program.ends {
             let (here, id) = (self.clone(), id.to_owned());
-            hull.world.spawn_on(machine, "program", async move {
+            state.world.spawn_on(machine, "program", async move {
                 rt::sleep(after).await;
                 // Random crashes stop with the fault phase.
-                if program.is_crash && here.lock().temper.crashing == 0 {
+                if program.is_crash && here.lock().rates.crashing == 0 {
                     return;
                 }
                 let reason = if code == 0 { "Completed" } else { "Error" };
                 here.end(&id, code, reason);
             });
         }
-        hull.tell(&uid);
+        state.notify(&uid);
         Ok(())
     }
 
-    /// The program could not be started: that is how the container ended.
-    pub(crate) fn fail_start(&self, id: &str, why: &str) {
-        let mut hull = self.lock();
-        let Some(sandbox) = hull.sandboxes.get_mut(sandbox_of(id)) else { return };
+    /// Terminates a container that has not started with the reason `StartError`.
+    pub(crate) fn fail_start(&self, id: &str, error: &str) {
+        let mut state = self.lock();
+        let Some(sandbox) = state.sandboxes.get_mut(sandbox_of(id)) else { return };
         let uid = sandbox.spec.uid.clone();
         if let Some(container) = sandbox.containers.get_mut(id).filter(|container| container.started.is_none()) {
             let finished = rt::wall();
             container.end =
-                Some(End { code: 128, signal: 0, reason: "StartError".into(), message: why.into(), finished });
-            hull.tell(&uid);
+                Some(End { code: 128, signal: 0, reason: "StartError".into(), message: error.into(), finished });
+            state.notify(&uid);
         }
     }
 
-    /// The program is asked to end, and is killed after `grace` milliseconds, whoever waits for it.
-    pub(crate) fn ask_to_end(&self, id: &str, grace: u64) {
+    /// Simulates SIGTERM, and SIGKILL after `grace` milliseconds. This continues if the agent dies.
+    pub(crate) fn terminate(&self, id: &str, grace: u64) {
         let here = self.clone();
-        let mut hull = self.lock();
-        let stubborn = hull.random.chance(100);
-        let takes = if stubborn { grace } else { hull.random.below(2_000.min(grace + 1)) };
+        let mut state = self.lock();
+        let ignores_sigterm = state.random.chance(100);
+        let takes = if ignores_sigterm { grace } else { state.random.below(2_000.min(grace + 1)) };
         let code = if takes >= grace { 137 } else { 143 };
-        let (machine, id) = (hull.seat, id.to_owned());
-        hull.world.spawn_on(machine, "ending", async move {
+        let (machine, id) = (state.host, id.to_owned());
+        state.world.spawn_on(machine, "ending", async move {
             rt::sleep(Duration::from_millis(takes)).await;
             here.end(&id, code, "Error");
         });
     }
 
     pub(crate) fn running(&self, id: &str) -> bool {
-        let hull = self.lock();
-        let container = hull.sandboxes.get(sandbox_of(id)).and_then(|sandbox| sandbox.containers.get(id));
+        let state = self.lock();
+        let container = state.sandboxes.get(sandbox_of(id)).and_then(|sandbox| sandbox.containers.get(id));
         container.is_some_and(|container| container.started.is_some() && container.end.is_none())
     }
 
     pub(crate) fn resize(&self, id: &str, limits: Limits) {
-        let mut hull = self.lock();
-        let Some(sandbox) = hull.sandboxes.get_mut(sandbox_of(id)) else { return };
+        let mut state = self.lock();
+        let Some(sandbox) = state.sandboxes.get_mut(sandbox_of(id)) else { return };
         let uid = sandbox.spec.uid.clone();
         if let Some(container) = sandbox.containers.get_mut(id) {
             container.spec.set_limits(limits);
-            hull.tell(&uid);
+            state.notify(&uid);
         }
     }
 
-    /// Takes a container away that does not run; false if it does.
+    /// Removes a container. Returns false if it is still running.
     pub(crate) fn remove(&self, id: &str) -> bool {
         if self.running(id) {
             return false;
@@ -333,9 +332,9 @@ fn sandbox_of(id: &str) -> &str {
 }
 
 impl MachineState {
-    fn tell(&self, uid: &str) {
+    fn notify(&self, uid: &str) {
         if let Some(changed) = &self.changed {
-            // The agent may have ended; the next one looks at everything.
+            // The agent may have exited. The next one lists all containers.
             let _ = changed.send(uid.to_owned());
         }
     }
@@ -353,11 +352,11 @@ impl MachineState {
         if let Some(life) = self.lives.get_mut(container.life) {
             life.to = Some(now);
         }
-        self.world.note_at(self.seat, "ended", hash(uid.as_bytes()), u64::from(code.unsigned_abs()));
-        self.tell(&uid);
+        self.world.note_at(self.host, "ended", hash(uid.as_bytes()), u64::from(code.unsigned_abs()));
+        self.notify(&uid);
     }
 
-    /// The sandbox and all in it end.
+    /// Stops the sandbox and its containers.
     fn halt(&mut self, id: &str, code: i32, reason: &str) {
         let Some(sandbox) = self.sandboxes.get_mut(id) else { return };
         sandbox.ready = false;
@@ -366,7 +365,7 @@ impl MachineState {
         for container in containers {
             self.end(&container, code, reason);
         }
-        self.tell(&uid);
+        self.notify(&uid);
     }
 }
 
@@ -400,25 +399,28 @@ impl Sandbox {
     }
 }
 
-/// What a container's process does.
+/// The behaviour of a container's process.
 struct Program {
     /// Whether the exit is a random crash, which the command did not ask for.
     is_crash: bool,
-    /// After how long it ends, and with which code; `None`: it runs on.
+    /// The run time and exit code. `None` if it runs until it is stopped.
     ends: Option<(Duration, i32)>,
 }
 
 impl Program {
-    /// `exit CODE MILLISECONDS` ends by itself, and so does `toss CHANCE MILLISECONDS`, well or not, by that chance of a thousand;
-    /// everything else runs on, unless the seed lets it crash.
-    fn read(spec: &ContainerSpec, random: &mut Stream, crashing: u64) -> Self {
+    /// Parses the container's command.
+    ///
+    /// - `exit CODE MILLISECONDS` exits with that code.
+    /// - `toss CHANCE MILLISECONDS` exits successfully in `CHANCE` of 1,000 cases.
+    /// - Any other command keeps running, unless it crashes at random.
+    fn read(spec: &ContainerSpec, random: &mut RandomStream, crashing: u64) -> Self {
         let words: Vec<&str> = spec.command.iter().map(String::as_str).collect();
         let after = |millis: &str| Duration::from_millis(millis.parse().unwrap_or(0));
         let ends = match words.as_slice() {
             ["exit", code, millis] => Some((after(millis), code.parse().unwrap_or(1))),
             ["toss", chance, millis] => {
-                let well = random.chance(chance.parse().unwrap_or(0));
-                Some((after(millis), i32::from(!well)))
+                let succeeds = random.chance(chance.parse().unwrap_or(0));
+                Some((after(millis), i32::from(!succeeds)))
             }
             _ => {
                 let ends = random.chance(crashing).then(|| (Duration::from_millis(random.between(5, 20_000)), 1));

@@ -1,5 +1,5 @@
-//! The twin of `node::network::PodNetwork`: addresses from the node's range, kept by the machine over the lives of its agent. No
-//! byte ever passes between pods.
+//! The simulated `PodNetwork`. It allocates addresses from the node's pod CIDR and keeps them across agent restarts. It
+//! carries no traffic.
 use node::network::address::Range;
 use node::network::{Attached, Doing, PodNetwork};
 use node::runtime::SandboxSpec;
@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Cloning it clones the handle.
+/// A shared handle to one machine's pod network.
 #[derive(Clone, Default)]
-pub struct SimulatedPodNetwork(Arc<Mutex<Given>>);
+pub struct SimulatedPodNetwork(Arc<Mutex<Allocations>>);
 
 #[derive(Default)]
-struct Given {
+struct Allocations {
     range: Option<Range>,
     addresses: BTreeMap<String, Ipv4Addr>,
     last: Option<Ipv4Addr>,
@@ -21,37 +21,37 @@ struct Given {
 }
 
 impl SimulatedPodNetwork {
-    fn lock(&self) -> MutexGuard<'_, Given> {
+    fn lock(&self) -> MutexGuard<'_, Allocations> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on no pod can be attached, or it can again.
+    /// While `broken` is true, attaching a pod fails.
     pub fn set_broken(&self, broken: bool) {
         self.lock().broken = broken;
     }
 
-    /// Another machine, which has given nothing yet.
+    /// Releases all addresses, as on a new machine.
     pub fn reinstall(&self) {
-        let mut given = self.lock();
-        *given = Given { broken: given.broken, ..Given::default() };
+        let mut allocations = self.lock();
+        *allocations = Allocations { broken: allocations.broken, ..Allocations::default() };
     }
 
-    /// An agent begins: it has been told of no range yet.
+    /// Forgets the pod CIDR when a new agent starts.
     pub fn begin(&self) {
         self.lock().range = None;
     }
 
-    fn give(&self, id: &str) -> Result<Attached, String> {
-        let mut given = self.lock();
-        if given.broken {
-            return Err("the bridge is gone".into());
+    fn allocate(&self, id: &str) -> Result<Attached, String> {
+        let mut allocations = self.lock();
+        if allocations.broken {
+            return Err("the bridge does not exist".into());
         }
-        let range = given.range.ok_or("the node has no podCIDR yet")?;
-        let used = given.addresses.values().copied().collect();
-        let known = given.addresses.get(id).copied();
-        let ip = known.or_else(|| range.next(&used, given.last)).ok_or("no address is free")?;
-        given.addresses.insert(id.to_owned(), ip);
-        given.last = Some(ip);
+        let range = allocations.range.ok_or("the node has no podCIDR yet")?;
+        let used = allocations.addresses.values().copied().collect();
+        let known = allocations.addresses.get(id).copied();
+        let ip = known.or_else(|| range.next(&used, allocations.last)).ok_or("no address is free")?;
+        allocations.addresses.insert(id.to_owned(), ip);
+        allocations.last = Some(ip);
         Ok(Attached { netns: id.into(), ips: vec![ip.to_string()] })
     }
 }
@@ -63,7 +63,7 @@ impl PodNetwork for SimulatedPodNetwork {
     }
 
     fn attach<'a>(&'a self, id: &'a str, _: &'a SandboxSpec) -> Doing<'a, Result<Attached, String>> {
-        Box::pin(async move { self.give(id) })
+        Box::pin(async move { self.allocate(id) })
     }
 
     fn detach<'a>(&'a self, id: &'a str) -> Doing<'a, ()> {

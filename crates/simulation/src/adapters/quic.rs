@@ -1,5 +1,5 @@
-//! Production's QUIC over a pretended network: link's endpoint with its library below it, datagrams that travel as packets of the simulated
-//! network, cryptography whose random numbers are the world's. What is pretended ends at the datagram and at the random number.
+//! The production QUIC endpoint over the simulated network. Only the UDP sockets, the random numbers and the key
+//! exchange are replaced.
 mod crypto;
 mod identities;
 mod sockets;
@@ -13,17 +13,19 @@ pub use sockets::Sockets;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The ground of all QUIC endpoints of a site. Its exam is that of the other twin of sessions.
+/// The sockets and certificates of all QUIC endpoints in a run. The endpoints pass the same contract test as simulated
+/// sessions.
 pub struct Quic {
     pub sockets: Sockets,
     pub identities: Identities,
 }
 
 impl Quic {
-    /// What the process that runs on `node` now dials from as `peer`; a member is dialled there too. Call it within the world.
+    /// Creates the endpoint of the current process on `node`, authenticated as `peer`. A member's endpoint also accepts
+    /// sessions. Call this inside the world.
     ///
     /// # Errors
-    /// If the peer cannot have a certificate.
+    /// The peer cannot have a certificate.
     pub fn endpoint(&self, node: Node, peer: &Peer, address: SocketAddr) -> Result<Endpoint, LinkError> {
         let (identity, secret) = self.identities.of(peer)?;
         let socket = Arc::new(self.sockets.bind(node, address));

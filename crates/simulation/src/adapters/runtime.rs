@@ -1,5 +1,5 @@
-//! The twin of `node::runtime::Runtime`: a machine's containers, asked by one life of an agent. What was begun when the agent dies is
-//! half done, done or not done, as with a real one.
+//! The simulated container runtime, which one agent process uses to control a `Machine`. If the agent dies, its running
+//! operations may remain half done, as with a real runtime.
 use super::host_faults::HostCall;
 use crate::adapters::machine::Machine;
 use node::network::PodNetwork;
@@ -13,8 +13,8 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// How often it is looked whether a container has ended.
-const LOOK: Duration = Duration::from_millis(20);
+/// The interval for checking whether a container has stopped.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The channel of an exec's exit (`link::message::NodeStream::Exec`).
 const EXIT_CHANNEL: u8 = 3;
 
@@ -29,16 +29,16 @@ impl SimulatedRuntime {
         Self { machine: machine.clone(), network }
     }
 
-    /// Takes its time, and may fail.
+    /// Sleeps for a random latency, and may fail.
     async fn work(&self, what: &str) -> Result<(), RuntimeError> {
-        let (takes, fails) = self.machine.fate(|temper| temper.work_millis);
+        let (takes, fails) = self.machine.draw_operation(|rates| rates.work_millis);
         rt::sleep(takes).await;
         if fails { Err(RuntimeError::Failed(format!("{what} failed"))) } else { Ok(()) }
     }
 
     async fn run(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
         let id = format!("s{}", self.machine.number());
-        self.work("making a sandbox").await?;
+        self.work("creating a sandbox").await?;
         let ips = match spec.host_network {
             true => Vec::new(),
             false => self.network.attach(&id, &spec).await.map_err(RuntimeError::Failed)?.ips,
@@ -54,10 +54,10 @@ impl SimulatedRuntime {
 
     async fn halt(&self, id: &str, grace: u64) -> Result<(), RuntimeError> {
         if self.machine.running(id) {
-            self.machine.ask_to_end(id, grace);
+            self.machine.terminate(id, grace);
         }
         while self.machine.running(id) {
-            rt::sleep(LOOK).await;
+            rt::sleep(STOP_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -65,7 +65,7 @@ impl SimulatedRuntime {
     async fn pull_image(&self, name: &str) -> Result<ImageInfo, RuntimeError> {
         let _pull = self.machine.lock().pull.clone();
         self.machine.faults().wait(HostCall::Pull(name.into())).await;
-        let (takes, fails) = self.machine.fate(|temper| temper.pull_millis);
+        let (takes, fails) = self.machine.draw_operation(|rates| rates.pull_millis);
         rt::sleep(takes).await;
         if fails {
             return Err(RuntimeError::Pull("the registry does not answer".into()));
@@ -74,7 +74,7 @@ impl SimulatedRuntime {
         Ok(info(name))
     }
 
-    /// A command ends well if the container runs.
+    /// Simulates an exec, which succeeds if the container is running.
     async fn command(&self, container: &str) -> Result<BoxDuplex, RuntimeError> {
         self.work("running a command").await?;
         if !self.machine.running(container) {
@@ -84,7 +84,7 @@ impl SimulatedRuntime {
         let exit = br#"{"code":0,"error":""}"#;
         let mut frame = vec![EXIT_CHANNEL, 0, 0, 0, u8::try_from(exit.len()).unwrap_or(0)];
         frame.extend_from_slice(exit);
-        // It fits: nobody need read it yet.
+        // The frame fits into the buffer, so this does not wait for a reader.
         let _ = theirs.write_all(&frame).await;
         Ok(Box::new(ours))
     }
@@ -126,7 +126,7 @@ impl Runtime for SimulatedRuntime {
 
     fn stop_sandbox<'a>(&'a self, id: &'a str) -> Answer<'a, ()> {
         Box::pin(async move {
-            self.work("ending a sandbox").await?;
+            self.work("stopping a sandbox").await?;
             self.machine.stop_sandbox(id);
             self.network.detach(id).await;
             Ok(())
@@ -145,16 +145,16 @@ impl Runtime for SimulatedRuntime {
     fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> Answer<'a, String> {
         Box::pin(async move {
             self.work("creating a container").await?;
-            let gone = || RuntimeError::NotFound(format!("sandbox {sandbox} is not here"));
-            self.machine.create(sandbox, spec).ok_or_else(gone)
+            let not_found = || RuntimeError::NotFound(format!("sandbox {sandbox} not found"));
+            self.machine.create(sandbox, spec).ok_or_else(not_found)
         })
     }
 
     fn start<'a>(&'a self, container: &'a str) -> Answer<'a, ()> {
         Box::pin(async move {
-            if let Err(why) = self.work("starting a container").await {
-                self.machine.fail_start(container, &why.to_string());
-                return Err(why);
+            if let Err(error) = self.work("starting a container").await {
+                self.machine.fail_start(container, &error.to_string());
+                return Err(error);
             }
             self.machine.start(container).map_err(RuntimeError::Failed)
         })
@@ -175,7 +175,7 @@ impl Runtime for SimulatedRuntime {
     fn remove<'a>(&'a self, container: &'a str) -> Answer<'a, ()> {
         Box::pin(async move {
             self.work("removing a container").await?;
-            let runs = || RuntimeError::State(format!("container {container} runs"));
+            let runs = || RuntimeError::State(format!("container {container} is still running"));
             self.machine.remove(container).then_some(()).ok_or_else(runs)
         })
     }

@@ -1,5 +1,5 @@
-//! The twins of what a worker keeps up to date for its pods together (`node::service::Services`, `node::network::routes::Routes`,
-//! `node::dns::Names`): what was to be reachable, as it was said last. No byte passes.
+//! The simulated service proxy, routes and DNS server of a node. Each only records the last configuration that the
+//! agent applied.
 use node::dns::{Known, Names};
 use node::network::Doing;
 use node::network::address::Range;
@@ -8,7 +8,7 @@ use node::service::{Done, Services};
 use serde_json::Value;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Cloning it clones the handle.
+/// A shared handle to one machine's service proxy.
 #[derive(Clone, Default)]
 pub struct SimulatedServices(Arc<Mutex<(Vec<Value>, Vec<Value>)>>);
 
@@ -19,7 +19,7 @@ impl SimulatedServices {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Another machine, of which nothing has been asked.
+    /// Clears the configuration, as on a new machine.
     pub fn reinstall(&self) {
         self.set(&[], &[]);
     }
@@ -51,7 +51,7 @@ impl Services for SimulatedServices {
     }
 }
 
-/// The last thing that was applied; another machine has been asked nothing. Cloning it clones the handle.
+/// A shared handle to the last applied configuration, which is `None` on a new machine.
 #[derive(Clone, Default)]
 pub struct Applied<T>(Arc<Mutex<Option<T>>>);
 

@@ -1,6 +1,8 @@
-//! The twin of link's sessions (ports `Sessions` and `Wire`): endpoints at addresses, handshakes, streams of bytes that arrive whole
-//! and in order, or not at all. Packets travel over the simulated network: what is lost is sent again, silence ends a session, and a
-//! process that was started again ends those of its former life. It never looks into the bytes.
+//! Simulated sessions (`Sessions` and `SessionTransport`): endpoints, handshakes and reliable, ordered byte streams,
+//! without QUIC.
+//!
+//! Packets cross the simulated network and are retransmitted when lost. A session ends by idle timeout, or by a reset
+//! from a restarted peer.
 mod connection;
 mod endpoint_state;
 mod ordering;
@@ -8,99 +10,101 @@ mod routing;
 mod stream;
 
 use crate::world::trace::Node;
-use connection::Handle;
-use endpoint_state::End;
+use connection::Connection;
+use endpoint_state::SessionEnd;
 use link::error::LinkError;
 use link::limits::CONNECT_MAX;
 use link::peer::Peer;
 use link::session::{BoxFuture, Session};
 use link::sessions::{IncomingSession, Sessions};
 pub use routing::Addresses;
-use routing::{AGAIN_MAX, Listener, Process};
+use routing::{Listener, Process, RETRANSMIT_MAX};
 use std::sync::Arc;
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot};
 
-/// What one life of a process dials from and is dialled at.
+/// The endpoint of one process.
 pub struct Endpoint {
     addresses: Addresses,
     process: Process,
     peer: Peer,
-    knocks: AsyncMutex<mpsc::UnboundedReceiver<IncomingSession>>,
+    accept_queue: AsyncMutex<mpsc::UnboundedReceiver<IncomingSession>>,
 }
 
 impl Endpoint {
-    /// That of the process that runs on `node` now, which proves to be `peer`; served at `address`, if there is one.
+    /// Creates the endpoint of the current process on `node`, authenticated as `peer`. With an `address`, it also
+    /// listens.
     #[must_use]
     pub fn new(addresses: &Addresses, node: Node, peer: Peer, address: Option<&str>) -> Self {
-        let process = Process { node, life: addresses.world.life(node) };
-        let (knocks, receiver) = mpsc::unbounded_channel();
+        let process = Process { node, incarnation: addresses.world.incarnation(node) };
+        let (accept_queue, receiver) = mpsc::unbounded_channel();
         if let Some(address) = address {
-            addresses.open(address, Listener { process, peer: peer.clone(), knocks });
+            addresses.open(address, Listener { process, peer: peer.clone(), accept_queue });
         }
-        Self { addresses: addresses.clone(), process, peer, knocks: AsyncMutex::new(receiver) }
+        Self { addresses: addresses.clone(), process, peer, accept_queue: AsyncMutex::new(receiver) }
     }
 
     async fn dial(&self, address: &str) -> Result<Session, LinkError> {
         let unreachable = |why: String| LinkError::Unreachable { address: address.into(), why };
         let late = || unreachable(format!("no answer in {} seconds", CONNECT_MAX.as_secs()));
-        rt::timeout(CONNECT_MAX, self.shake(address)).await.ok_or_else(late)?
+        rt::timeout(CONNECT_MAX, self.handshake(address)).await.ok_or_else(late)?
     }
 
-    /// The handshake: a packet there, one back, one there.
-    async fn shake(&self, address: &str) -> Result<Session, LinkError> {
+    /// Performs a three-way handshake.
+    async fn handshake(&self, address: &str) -> Result<Session, LinkError> {
         let here = self.process;
         loop {
             let known = self.addresses.at(address).map(|listener| listener.process.node);
             let Some(to) = known else {
-                // Nothing ever was there, and may be in a moment.
-                rt::sleep(AGAIN_MAX).await;
+                // No process has listened at this address yet.
+                rt::sleep(RETRANSMIT_MAX).await;
                 continue;
             };
-            let (tell, told) = oneshot::channel();
+            let (sender, response) = oneshot::channel();
             let (addresses, own, address) = (self.addresses.clone(), self.peer.clone(), address.to_owned());
             self.addresses.send(here, async move {
-                if !addresses.carry(here, to, 0, || !tell.is_closed()).await {
+                if !addresses.deliver(here, to, 0, || !sender.is_closed()).await {
                     return;
                 }
                 let listener = addresses.at(&address);
-                let Some(listener) = listener.filter(|listener| addresses.lives(listener.process)) else { return };
-                let (dialled, knock) = meet(&addresses, (here, own), &listener);
-                // Nobody accepts any more: the process is about to end.
-                let accepted = listener.knocks.send(knock).is_ok();
-                if accepted && addresses.carry(listener.process, here.node, 1, || !tell.is_closed()).await {
-                    let _ = tell.send(dialled);
+                let Some(listener) = listener.filter(|listener| addresses.is_alive(listener.process)) else { return };
+                let (dialled, incoming) = session_pair(&addresses, (here, own), &listener);
+                // This fails if the listening process is exiting.
+                let accepted = listener.accept_queue.send(incoming).is_ok();
+                if accepted && addresses.deliver(listener.process, here.node, 1, || !sender.is_closed()).await {
+                    let _ = sender.send(dialled);
                 }
             });
-            if let Ok((session, done)) = told.await {
+            if let Ok((session, done)) = response.await {
                 let addresses = self.addresses.clone();
                 self.addresses.send(here, async move {
-                    if addresses.carry(here, to, 2, || !done.is_closed()).await {
+                    if addresses.deliver(here, to, 2, || !done.is_closed()).await {
                         let _ = done.send(());
                     }
                 });
                 return Ok(session);
             }
-            // Who does not listen does not answer: the first packet is sent again until time is up.
-            rt::sleep(AGAIN_MAX).await;
+            // No response: repeat the first packet until the timeout.
+            rt::sleep(RETRANSMIT_MAX).await;
         }
     }
 }
 
-/// Both ends of a new session: what the dialler gets, with the way to say that it has it, and what the listener hears.
-fn meet(
+/// Creates both ends of a session: the client's session with a channel to confirm the handshake, and the server's
+/// incoming session.
+fn session_pair(
     addresses: &Addresses,
     (dialler, own): (Process, Peer),
     listener: &Listener,
 ) -> ((Session, oneshot::Sender<()>), IncomingSession) {
-    let (one, two) = End::pair(addresses, dialler, listener.process);
-    let (one, two) = (Handle::new(one), Handle::new(two));
+    let (one, two) = SessionEnd::pair(addresses, dialler, listener.process);
+    let (one, two) = (Connection::new(one), Connection::new(two));
     let (done, confirmed) = oneshot::channel();
-    let session = |peer: Peer, handle: Handle| {
+    let session = |peer: Peer, handle: Connection| {
         let at = format!("node {}", handle.there().0);
         Session::new(peer, &at, Arc::new(handle))
     };
     let (dialled, served) = (session(listener.peer.clone(), one), session(own, two));
-    let knock: IncomingSession = Box::pin(async move {
+    let incoming: IncomingSession = Box::pin(async move {
         match rt::timeout(CONNECT_MAX, confirmed).await {
             Some(Ok(())) => Ok(served),
             _ => Err(LinkError::Unreachable {
@@ -109,7 +113,7 @@ fn meet(
             }),
         }
     });
-    ((dialled, done), knock)
+    ((dialled, done), incoming)
 }
 
 impl Sessions for Endpoint {
@@ -118,7 +122,7 @@ impl Sessions for Endpoint {
     }
 
     fn accept(&self) -> BoxFuture<'_, Option<IncomingSession>> {
-        Box::pin(async move { self.knocks.lock().await.recv().await })
+        Box::pin(async move { self.accept_queue.lock().await.recv().await })
     }
 }
 

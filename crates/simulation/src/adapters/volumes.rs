@@ -1,4 +1,4 @@
-//! The twin of `node::volume::Volumes`: which pods have volumes, and nothing in them. It outlives the agent's process.
+//! The simulated `Volumes`. It records which pods have volumes, stores no content, and survives agent restarts.
 use super::host_faults::{HostCall, HostFaults};
 use futures::future::BoxFuture;
 use node::pod::env::Sources;
@@ -10,14 +10,14 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Cloning it clones the handle.
+/// A shared handle to one machine's volumes.
 #[derive(Clone, Default)]
-pub struct SimulatedVolumes(Arc<Mutex<Shelf>>, HostFaults);
+pub struct SimulatedVolumes(Arc<Mutex<VolumeState>>, HostFaults);
 
 #[derive(Default)]
-struct Shelf {
+struct VolumeState {
     uids: BTreeSet<String>,
-    /// Nothing can be made or taken away.
+    /// Setting up and removing volumes fails.
     broken: bool,
 }
 
@@ -27,16 +27,16 @@ impl SimulatedVolumes {
         Self(self.0.clone(), faults)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shelf> {
+    fn lock(&self) -> MutexGuard<'_, VolumeState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on nothing can be made or taken away, or it can again.
+    /// While `broken` is true, setting up and removing volumes fails.
     pub fn set_broken(&self, broken: bool) {
         self.lock().broken = broken;
     }
 
-    /// Another machine, with nothing on it.
+    /// Removes all volumes, as on a new machine.
     pub fn reinstall(&self) {
         self.lock().uids.clear();
     }
@@ -51,7 +51,7 @@ impl Volumes for SimulatedVolumes {
         Box::pin(async move {
             self.1.wait(HostCall::Mount(pod.metadata.name.clone())).await;
             for volume in &pod.spec.volumes {
-                // What files are made of must be there, as on a real disk.
+                // Fail if a ConfigMap or Secret is missing, as the real implementation does.
                 node::pod::volume_files::render(pod, volume, sources)?;
             }
             if !pod.spec.volumes.is_empty() {

@@ -31,7 +31,7 @@ pub(crate) fn count(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> BT
         made.filter(reason).count() as u64
     };
     let connections: u32 = evidence.watches.iter().map(|watched| watched.connections.saturating_sub(1)).sum();
-    let ended = |life: &&crate::adapters::machine::Life| life.to.is_some();
+    let ended = |life: &&crate::adapters::machine::ContainerRun| life.to.is_some();
     let done = |method: &str, end: &str, good: u16| {
         let is = |call: &&ApiCall| call.method == method && call.path.ends_with(end) && call.code == good;
         evidence.api_calls.iter().filter(is).count() as u64

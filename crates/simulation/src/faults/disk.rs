@@ -33,12 +33,12 @@ pub(super) const FILL: Fault = Fault {
     },
     begin: |cluster, step| {
         let free_bytes = usize::try_from(step.amount).unwrap_or(usize::MAX);
-        step.nodes().filter_map(|node| cluster.device(node)).for_each(|device| device.set_room(Some(free_bytes)));
+        step.nodes().filter_map(|node| cluster.device(node)).for_each(|device| device.set_free_bytes(Some(free_bytes)));
     },
     undo: |cluster, step| {
         for node in step.nodes() {
             if let Some(device) = cluster.device(node) {
-                device.set_room(None);
+                device.set_free_bytes(None);
             }
             cluster.revive(node);
         }
@@ -61,7 +61,7 @@ pub(super) const ROT: Fault = Fault {
         for node in step.nodes().filter(|node| cluster.allow_corruption(*node)) {
             let Some(device) = cluster.device(node) else { continue };
             // `flip` returns false on an empty disk.
-            let _ = (0..step.amount).map(|_| device.flip()).filter(|turned| *turned).count();
+            let _ = (0..step.amount).map(|_| device.flip_bit()).filter(|turned| *turned).count();
         }
     },
     undo: |cluster, step| {
@@ -85,12 +85,12 @@ pub(super) const MISDIRECT: Fault = Fault {
     draw: |random, size| if size.members < MEMBERS_MIN { None } else { draw_member(random, size) },
     begin: |cluster, step| {
         let corruptible = step.nodes().filter(|node| cluster.allow_corruption(*node));
-        corruptible.filter_map(|node| cluster.device(node)).for_each(|device| device.stray(true));
+        corruptible.filter_map(|node| cluster.device(node)).for_each(|device| device.set_misdirect(true));
     },
     undo: |cluster, step| {
         for node in step.nodes().filter(|node| cluster.allow_corruption(*node)) {
             if let Some(device) = cluster.device(node) {
-                device.stray(false);
+                device.set_misdirect(false);
             }
             cluster.down(node, false);
             cluster.up(node);
@@ -128,7 +128,7 @@ pub const TRUSTED_LIE: Fault = Fault {
         for node in lying_disks(cluster, step) {
             cluster.down(node, true);
             if let Some(device) = cluster.device(node) {
-                device.forgive();
+                device.clear_silent_loss();
             }
             cluster.up(node);
         }
@@ -138,7 +138,7 @@ pub const TRUSTED_LIE: Fault = Fault {
 
 fn ignore_syncs(cluster: &dyn FaultTarget, step: &PlannedFault) {
     let corruptible = step.nodes().filter(|node| cluster.allow_corruption(*node));
-    corruptible.filter_map(|node| cluster.device(node)).for_each(|device| device.lie(true));
+    corruptible.filter_map(|node| cluster.device(node)).for_each(|device| device.set_lying(true));
 }
 
 /// The targets whose disks ignored syncs and that are not yet replaced.

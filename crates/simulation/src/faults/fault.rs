@@ -4,7 +4,7 @@ use crate::adapters::network::Network;
 use crate::scenario::size::Size;
 use crate::scenario::units::span;
 use crate::world::World;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use std::fmt;
 
@@ -81,7 +81,7 @@ pub struct Fault {
     /// other, so the other is applied again. Kinds that count their uses do not need this.
     pub sets_state: bool,
     /// Draws the targets and the amount. Returns `None` if the fault is impossible in a cluster of this size.
-    pub(super) draw: fn(&mut Stream, Size) -> Option<(Vec<Process>, u64)>,
+    pub(super) draw: fn(&mut RandomStream, Size) -> Option<(Vec<Process>, u64)>,
     pub(crate) begin: fn(&dyn FaultTarget, &PlannedFault),
     pub(crate) undo: fn(&dyn FaultTarget, &PlannedFault),
 }
@@ -97,19 +97,19 @@ pub struct PlannedFault {
     pub amount: u64,
 }
 
-pub(super) fn draw_number(random: &mut Stream, count: u16) -> u16 {
+pub(super) fn draw_number(random: &mut RandomStream, count: u16) -> u16 {
     u16::try_from(random.between(1, u64::from(count.max(1)))).unwrap_or(1)
 }
 
-pub(super) fn draw_member(random: &mut Stream, size: Size) -> Option<(Vec<Process>, u64)> {
+pub(super) fn draw_member(random: &mut RandomStream, size: Size) -> Option<(Vec<Process>, u64)> {
     Some((vec![Process::Member(draw_number(random, size.members))], 0))
 }
 
-pub(super) fn draw_agent(random: &mut Stream, size: Size) -> Option<(Vec<Process>, u64)> {
+pub(super) fn draw_agent(random: &mut RandomStream, size: Size) -> Option<(Vec<Process>, u64)> {
     (size.nodes > 0).then(|| (vec![Process::Agent(draw_number(random, size.nodes))], 0))
 }
 
-pub(super) fn draw_process(random: &mut Stream, size: Size) -> Process {
+pub(super) fn draw_process(random: &mut RandomStream, size: Size) -> Process {
     if size.nodes == 0 || random.chance(500) {
         Process::Member(draw_number(random, size.members))
     } else {

@@ -4,7 +4,7 @@ use super::fault::{
 };
 use crate::adapters::network::Network;
 use crate::scenario::size::{MEMBERS_MAX, Size};
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(super) const CUT: Fault = Fault {
         step.nodes().zip(step.nodes().skip(1)).for_each(|(from, to)| cluster.network().cut(from, to))
     },
     undo: |cluster, step| {
-        step.nodes().zip(step.nodes().skip(1)).for_each(|(from, to)| cluster.network().mend(from, to))
+        step.nodes().zip(step.nodes().skip(1)).for_each(|(from, to)| cluster.network().restore(from, to))
     },
 };
 
@@ -47,8 +47,8 @@ pub(super) const FLAP: Fault = Fault {
                 network.cut(one, other);
                 network.cut(other, one);
                 rt::sleep(phase).await;
-                network.mend(one, other);
-                network.mend(other, one);
+                network.restore(one, other);
+                network.restore(other, one);
                 rt::sleep(phase).await;
             }
         });
@@ -66,7 +66,7 @@ pub(super) const ISOLATE: Fault = Fault {
     sets_state: false,
     draw: |random, size| Some((vec![draw_process(random, size)], 0)),
     begin: |cluster, step| isolate_links(cluster, step, Network::cut),
-    undo: |cluster, step| isolate_links(cluster, step, Network::mend),
+    undo: |cluster, step| isolate_links(cluster, step, Network::restore),
 };
 
 /// A minority of the members and half of the nodes are partitioned from the rest.
@@ -83,7 +83,7 @@ pub(super) const SPLIT: Fault = Fault {
         (minority > 0).then(|| (vec![first], random.between(1, u64::from(minority))))
     },
     begin: |cluster, step| split_links(cluster, step, Network::cut),
-    undo: |cluster, step| split_links(cluster, step, Network::mend),
+    undo: |cluster, step| split_links(cluster, step, Network::restore),
 };
 
 /// Afterwards all agents connect to the leader at the same moment.
@@ -96,7 +96,7 @@ pub(super) const BLACKOUT: Fault = Fault {
     sets_state: false,
     draw: |_, _| Some((Vec::new(), 0)),
     begin: |cluster, _| cluster.change_links(&|_, _| true, Network::cut),
-    undo: |cluster, _| cluster.change_links(&|_, _| true, Network::mend),
+    undo: |cluster, _| cluster.change_links(&|_, _| true, Network::restore),
 };
 
 pub(super) const LOSE: Fault = Fault {
@@ -141,7 +141,7 @@ pub(super) const MIGRATE: Fault = Fault {
 };
 
 /// Draws two processes that communicate, so at least one is a member.
-fn draw_pair(random: &mut Stream, size: Size) -> Option<Vec<Process>> {
+fn draw_pair(random: &mut RandomStream, size: Size) -> Option<Vec<Process>> {
     let (member, mut other) = (Process::Member(draw_number(random, size.members)), draw_process(random, size));
     if other == member {
         other =

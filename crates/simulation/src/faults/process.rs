@@ -40,7 +40,7 @@ pub(super) const CRASH_AT_AWAIT: Fault = Fault {
     begin: |cluster, step| step.nodes().for_each(|node| cluster.die_after(node, step.amount.max(1))),
     undo: |cluster, step| {
         for node in step.nodes() {
-            cluster.world().douse(node);
+            cluster.world().cancel_after_polls(node);
             cluster.start(node);
         }
     },
@@ -71,12 +71,12 @@ pub(super) const CRASH_AT_WRITE: Fault = Fault {
     },
     begin: |cluster, step| {
         let writes = u32::try_from(step.amount.saturating_sub(1)).unwrap_or(u32::MAX);
-        step.nodes().filter_map(|node| cluster.device(node)).for_each(|device| device.arm(Some(writes)));
+        step.nodes().filter_map(|node| cluster.device(node)).for_each(|device| device.lose_power_after(Some(writes)));
     },
     undo: |cluster, step| {
         for node in step.nodes() {
             if let Some(device) = cluster.device(node) {
-                device.arm(None);
+                device.lose_power_after(None);
             }
             cluster.start(node);
         }

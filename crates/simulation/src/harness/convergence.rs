@@ -132,7 +132,7 @@ fn exits(container: &Value) -> bool {
 /// Checks that a ready Node lists the images of its machine.
 fn check_images(view: &View, name: &str, machine: &Machine) -> Result<(), String> {
     let Some(node) = view.get("nodes", "", name).filter(|node| ready(node)) else { return Ok(()) };
-    if machine.pulls() {
+    if machine.is_pulling() {
         return Err(format!("node {name} is pulling an image"));
     }
     let value = node.value();

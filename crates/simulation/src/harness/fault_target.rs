@@ -68,7 +68,7 @@ impl FaultTarget for Harness {
         if self.devices.contains_key(&node) && !self.is_in_use(node) {
             return;
         }
-        let life = self.world.life(node);
+        let life = self.world.incarnation(node);
         {
             let mut inner = self.lock();
             let runs = inner.running.get(&node).is_some_and(|running| running.life == life);
@@ -137,7 +137,7 @@ impl FaultTarget for Harness {
 
     fn die_after(&self, node: Node, polls: u64) {
         let harness = self.clone();
-        self.world.light(node, polls, move || harness.kill(node, false));
+        self.world.run_after_polls(node, polls, move || harness.kill(node, false));
     }
 
     fn watchers(&self) -> Vec<Node> {

@@ -3,7 +3,7 @@
 use crate::evidence::log_calls::{LogCall, LogOperation, LogResult, Recorder};
 use crate::harness::log_endpoint::{LogEndpoints, LogRequest, LogResponse};
 use crate::world::World;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use api::command::{Change, Command, CommandId, Outcome, Write};
 use api::object::Body;
@@ -25,7 +25,7 @@ pub(crate) struct LogClient {
     world: World,
     endpoints: LogEndpoints,
     recorder: Recorder,
-    random: Stream,
+    random: RandomStream,
     /// The last known revision of each key, or `None` if the object did not exist.
     known: BTreeMap<Key, Option<Revision>>,
 }

@@ -113,7 +113,7 @@ impl LogEndpoints {
         // closes.
         self.world.spawn_on(Node::default(), "stream", async move {
             while let Some(batch) = stream.recv().await {
-                if !network.travel(node, Node::default(), batch.through.0).await || feed.send(batch).is_err() {
+                if !network.transmit(node, Node::default(), batch.through.0).await || feed.send(batch).is_err() {
                     break;
                 }
             }

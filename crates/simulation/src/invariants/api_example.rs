@@ -1,4 +1,4 @@
-//! Small stories for the tests of the invariants: writes into a log, folded as a member folds them.
+//! Builds small logs and their evidence, for the tests of the cluster invariants.
 use crate::evidence::Evidence;
 use crate::evidence::commands;
 use crate::evidence::log::{LogEvidence, MemberLog, Record};
@@ -10,20 +10,20 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Default)]
-pub(super) struct Story {
+pub(super) struct LogBuilder {
     records: Vec<Record>,
     there: BTreeSet<Key>,
     revision: u64,
 }
 
-impl Story {
-    /// Somebody writes an object, having read everything.
+impl LogBuilder {
+    /// Appends a write that is based on the newest revision.
     pub(super) fn put(self, actor: &str, resource: &str, value: Value) -> Self {
-        self.together(actor, 0, vec![(resource, value)])
+        self.put_all(actor, 0, vec![(resource, value)])
     }
 
-    /// Somebody writes objects in one command, having read all but the last `behind` revisions.
-    pub(super) fn together(mut self, actor: &str, behind: u64, objects: Vec<(&str, Value)>) -> Self {
+    /// Appends one command with several writes, based on a view that is `behind` revisions old.
+    pub(super) fn put_all(mut self, actor: &str, behind: u64, objects: Vec<(&str, Value)>) -> Self {
         let mut writes = Vec::new();
         for (resource, value) in objects {
             let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default();
@@ -59,7 +59,7 @@ impl Story {
         self.records.push(Record { index, term: 1, entry: Some(entry) });
     }
 
-    pub(super) fn whole(self) -> Evidence {
+    pub(super) fn build(self) -> Evidence {
         let logs = vec![MemberLog { member: Node(1), records: self.records }];
         let mut members = LogEvidence { logs, ..LogEvidence::default() };
         members.fold();
@@ -67,7 +67,7 @@ impl Story {
     }
 }
 
-/// A pod that asks for so many thousandths of a core, bound to a node unless its name is empty.
+/// Builds a pod that requests `millis` millicores. It is bound unless `node` is empty.
 pub(super) fn pod(name: &str, node: &str, millis: u64) -> Value {
     let requests = json!({"cpu": format!("{millis}m")});
     let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "d", "name": name},
@@ -84,9 +84,9 @@ pub(super) fn node(name: &str, spec: Value) -> Value {
         "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "10"}}})
 }
 
-/// The uid that the fold gave.
-pub(super) fn uid(whole: &Evidence, resource: &str, namespace: &str, name: &str) -> String {
-    let view = whole.members.reference.at(u64::MAX);
+/// Returns the uid that the store assigned to an object.
+pub(super) fn uid(evidence: &Evidence, resource: &str, namespace: &str, name: &str) -> String {
+    let view = evidence.members.reference.at(u64::MAX);
     view.get(resource, namespace, name).map(|object| object.uid.to_string()).unwrap_or_default()
 }
 

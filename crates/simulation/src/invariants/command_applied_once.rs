@@ -1,5 +1,6 @@
-//! No command takes effect twice, however often it was sent (its `id` makes a retry return the first outcome).
-//! Every written object names its command, so this needs no trust in the fold's own bookkeeping.
+//! A command is applied at most once, because a retry with the same `id` returns the first outcome.
+//!
+//! Each written object contains its command's id, so the check does not depend on the store's deduplication.
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::LogOperation;
 use api::command::Outcome;
@@ -51,7 +52,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut twice = good.clone();

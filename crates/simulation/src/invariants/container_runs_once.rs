@@ -1,5 +1,4 @@
-//! No container of a pod runs twice at once, on one machine or on two: a pod of one uid is one thing (Kubernetes' API: pods are bound once
-//! and never moved; at most one instance of each container).
+//! A pod runs on only one machine, and at most one instance of each of its containers runs at any time.
 use crate::evidence::Evidence;
 use std::collections::BTreeMap;
 
@@ -27,18 +26,23 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::adapters::machine::Life;
+    use crate::adapters::machine::ContainerRun;
     use crate::world::trace::Node;
 
     #[test]
-    fn breaks_are_found() {
-        let life =
-            |machine, from, to| Life { machine: Node(machine), uid: "u".into(), container: "c".into(), from, to };
-        let mut whole = Evidence { lives: vec![life(1, 5, Some(9)), life(1, 9, None)], ..Evidence::default() };
-        assert_eq!(check(&whole), Ok(()));
-        whole.lives.push(life(1, 12, None));
-        assert!(check(&whole).is_err_and(|found| found.contains("twice at once")));
-        whole.lives[2] = life(2, 12, None);
-        assert!(check(&whole).is_err_and(|found| found.contains("on machines 1 and 2")));
+    fn violations_are_found() {
+        let life = |machine, from, to| ContainerRun {
+            machine: Node(machine),
+            uid: "u".into(),
+            container: "c".into(),
+            from,
+            to,
+        };
+        let mut evidence = Evidence { lives: vec![life(1, 5, Some(9)), life(1, 9, None)], ..Evidence::default() };
+        assert_eq!(check(&evidence), Ok(()));
+        evidence.lives.push(life(1, 12, None));
+        assert!(check(&evidence).is_err_and(|found| found.contains("twice at once")));
+        evidence.lives[2] = life(2, 12, None);
+        assert!(check(&evidence).is_err_and(|found| found.contains("on machines 1 and 2")));
     }
 }

@@ -1,6 +1,7 @@
-//! An eviction that was granted leaves as many healthy pods as the budget wanted (Kubernetes: policy/v1 PodDisruptionBudget, the eviction
-//! subresource): of those that were healthy when it was decided, those that evictions have left are enough. What pods lose by themselves
-//! meanwhile is no eviction's fault. And what was spent for a pod ends that pod, in the same command.
+//! A granted eviction leaves as many healthy pods as the PodDisruptionBudget requires.
+//!
+//! The check counts the pods that were healthy in the eviction's view, minus all evicted pods; other failures since
+//! then are ignored. The command that consumes the budget must also delete the pod.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use api::object::Object;
@@ -13,27 +14,27 @@ const BUDGETS: &str = "poddisruptionbudgets.policy";
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut evicted: BTreeSet<u128> = BTreeSet::new();
-    for deed in &evidence.commands {
-        for event in deed.changes.iter().filter(|event| &*event.object.key.resource == BUDGETS) {
+    for command in &evidence.commands {
+        for event in command.changes.iter().filter(|event| &*event.object.key.resource == BUDGETS) {
             for name in granted(event) {
-                let pod = deed.changes.iter().find(|change| {
+                let pod = command.changes.iter().find(|change| {
                     let key = &change.object.key;
                     (&*key.resource, &key.namespace, &*key.name) == ("pods", &event.object.key.namespace, name.as_str())
                 });
                 let Some(pod) = pod.filter(|pod| pod.act == EventType::Deleted || pod.object.facet.deleting.is_some())
                 else {
                     let (key, revision) = (&event.object.key, event.revision);
-                    return Err(format!("{key} is spent at revision {revision} for {name}, which does not end by it"));
+                    return Err(format!("{key} is consumed at revision {revision} for {name}, which is not deleted"));
                 };
                 evicted.insert(pod.object.uid.0);
-                enough(deed, event, &evicted)?;
+                check_healthy_pods(command, event, &evicted)?;
             }
         }
     }
     Ok(())
 }
 
-/// The pods whose eviction this change of a budget notes.
+/// Returns the pods that this event adds to `status.disruptedPods`.
 fn granted(event: &WatchEvent) -> Vec<String> {
     let noted = |object: &Object| -> BTreeMap<String, Value> {
         let value = object.value();
@@ -48,23 +49,23 @@ fn granted(event: &WatchEvent) -> Vec<String> {
         .collect()
 }
 
-fn enough(deed: &AppliedCommand, event: &WatchEvent, evicted: &BTreeSet<u128>) -> Result<(), String> {
+fn check_healthy_pods(command: &AppliedCommand, event: &WatchEvent, evicted: &BTreeSet<u128>) -> Result<(), String> {
     let budget = event.object.value();
     let Ok(labels) = LabelSelector::of(&budget["spec"]["selector"]) else { return Ok(()) };
     let namespace = &event.object.key.namespace;
     let healthy = |pod: &&std::sync::Arc<Object>| {
         labels.matches(&pod.facet) && pod.facet.deleting.is_none() && ready(pod) && !evicted.contains(&pod.uid.0)
     };
-    let left = deed.read.list("pods", Some(namespace)).filter(healthy).count();
+    let left = command.read.list("pods", Some(namespace)).filter(healthy).count();
     let wanted = wanted(&budget["spec"], budget["status"]["expectedPods"].as_u64().unwrap_or(0));
     if left as u64 >= wanted {
         return Ok(());
     }
     let (key, revision) = (&event.object.key, event.revision);
-    Err(format!("an eviction at revision {revision} leaves {left} healthy pods, {key} wants {wanted}"))
+    Err(format!("an eviction at revision {revision} leaves {left} healthy pods, but {key} requires {wanted}"))
 }
 
-/// How many of so many pods must stay healthy: shares are rounded up.
+/// Returns how many of `expected` pods must stay healthy. Percentages are rounded up.
 fn wanted(spec: &Value, expected: u64) -> u64 {
     let of = |value: &Value| match value.as_str() {
         Some(share) => (expected * share.trim_end_matches('%').parse::<u64>().unwrap_or(0)).div_ceil(100),
@@ -83,7 +84,7 @@ fn ready(pod: &Object) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::{Story, pod};
+    use crate::invariants::api_example::{LogBuilder, pod};
     use serde_json::json;
 
     fn well(name: &str) -> Value {
@@ -108,25 +109,25 @@ mod tests {
     }
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let pods = |names: &[&str]| {
-            let put = |story: Story, name: &&str| story.put("n", "pods", well(name));
-            names.iter().fold(Story::default(), put).put("d", BUDGETS, budget(&[]))
+            let put = |builder: LogBuilder, name: &&str| builder.put("n", "pods", well(name));
+            names.iter().fold(LogBuilder::default(), put).put("d", BUDGETS, budget(&[]))
         };
-        let evict = |story: Story, behind, name: &str, noted: &[&str]| {
-            story.together("c", behind, vec![("pods", ending(name)), (BUDGETS, budget(noted))])
+        let evict = |builder: LogBuilder, behind, name: &str, noted: &[&str]| {
+            builder.put_all("c", behind, vec![("pods", ending(name)), (BUDGETS, budget(noted))])
         };
         let one = || evict(pods(&["p", "q", "r"]), 0, "p", &["p"]);
-        assert_eq!(check(&one().whole()), Ok(()));
-        let few = evict(pods(&["p", "q"]), 0, "p", &["p"]).whole();
+        assert_eq!(check(&one().build()), Ok(()));
+        let few = evict(pods(&["p", "q"]), 0, "p", &["p"]).build();
         assert!(check(&few).is_err_and(|found| found.contains("leaves 1 healthy pods")));
-        let raced = evict(one(), 2, "q", &["p", "q"]).whole();
-        assert!(check(&raced).is_err_and(|found| found.contains("leaves 1 healthy pods")), "it had not seen the other");
-        let apart = pods(&["p", "q", "r"]).put("c", BUDGETS, budget(&["p"])).put("c", "pods", ending("p")).whole();
-        assert!(check(&apart).is_err_and(|found| found.contains("does not end by it")));
+        let raced = evict(one(), 2, "q", &["p", "q"]).build();
+        assert!(check(&raced).is_err_and(|found| found.contains("leaves 1 healthy pods")), "the evictions raced");
+        let apart = pods(&["p", "q", "r"]).put("c", BUDGETS, budget(&["p"])).put("c", "pods", ending("p")).build();
+        assert!(check(&apart).is_err_and(|found| found.contains("is not deleted")));
         let lost = pods(&["p", "q", "r"]).delete("n", "pods", "d", "r");
-        assert_eq!(check(&evict(lost.clone(), 1, "p", &["p"]).whole()), Ok(()), "it was lost meanwhile");
-        assert!(check(&evict(lost, 0, "p", &["p"]).whole()).is_err(), "it was seen to be lost");
+        assert_eq!(check(&evict(lost.clone(), 1, "p", &["p"]).build()), Ok(()), "the pod was deleted after the read");
+        assert!(check(&evict(lost, 0, "p", &["p"]).build()).is_err(), "the pod was deleted before the read");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! What was acknowledged stands in the log for ever, with the outcome that was told; what was said not to have happened is
-//! not there (Raft's leader completeness).
+//! An acknowledged command stays in the log with the returned outcome, and a command reported as not applied is not in
+//! the log (Raft's leader completeness).
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::{LogOperation, LogResult};
 use api::command::Outcome;
@@ -7,15 +7,17 @@ use api::command::Outcome;
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     for call in &evidence.history.calls {
         let LogOperation::Write(command) = &call.operation else { continue };
-        let who = format!("client {}, command {:032x}", call.client.0, command.id.0);
+        let subject = format!("client {}, command {:032x}", call.client.0, command.id.0);
         let placed = evidence.reference.commands.get(&command.id).and_then(|places| places.first());
         match (&call.result, placed) {
-            (LogResult::Outcome(told), None) => return Err(format!("{who} was told {told:?} and is not in the log")),
-            (LogResult::Outcome(told), Some((index, outcome))) if !same(told, outcome) => {
-                return Err(format!("{who} was told {told:?}, the log at index {index} says {outcome:?}"));
+            (LogResult::Outcome(returned), None) => {
+                return Err(format!("{subject} returned {returned:?} but is not in the log"));
+            }
+            (LogResult::Outcome(returned), Some((index, outcome))) if !same(returned, outcome) => {
+                return Err(format!("{subject} returned {returned:?}, but the log at index {index} has {outcome:?}"));
             }
             (LogResult::NotDone, Some((index, _))) => {
-                return Err(format!("{who} was told that it did not happen, and stands at index {index}"));
+                return Err(format!("{subject} was reported as not applied, but is in the log at index {index}"));
             }
             _ => {}
         }
@@ -23,13 +25,13 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     Ok(())
 }
 
-/// A retry's answer has the revisions, and may have no objects.
-fn same(told: &Outcome, logged: &Outcome) -> bool {
-    match (told, logged) {
+/// The outcome of a retry has the same revisions, but may omit the objects.
+fn same(returned: &Outcome, logged: &Outcome) -> bool {
+    match (returned, logged) {
         (Outcome::Done { first, last, objects }, Outcome::Done { first: f, last: l, objects: o }) => {
             (first, last) == (f, l) && (objects.is_empty() || objects == o)
         }
-        _ => told == logged,
+        _ => returned == logged,
     }
 }
 
@@ -42,7 +44,7 @@ mod tests {
     use api::revision::Revision;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut lost = good.clone();
@@ -54,6 +56,6 @@ mod tests {
         assert!(check(&other).is_err_and(|found| found.contains("the log at index")));
         let mut denied = good;
         denied.history.calls[0].result = LogResult::NotDone;
-        assert!(check(&denied).is_err_and(|found| found.contains("did not happen")));
+        assert!(check(&denied).is_err_and(|found| found.contains("reported as not applied")));
     }
 }

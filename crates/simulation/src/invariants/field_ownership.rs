@@ -1,9 +1,11 @@
-//! Who owns a member of an object wrote it (server-side apply, KEP-555): each value that names its writer is owned by that writer and by
-//! nobody else, what somebody applied is there, and what another owns is taken by force alone. So an applied value stays until somebody else
-//! owns it, and goes when its applier no longer says it. Owners are read anew here, without production's.
+//! Managed fields are correct (server-side apply, KEP-555).
+//!
+//! Each value of the workload `verbs` names its writer, which must be its only manager. Every managed field exists, and
+//! an apply changes another manager's field only with `force`. This check parses `managedFields` independently of the
+//! production code.
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
-use crate::workloads::{MANAGERS, PLACE};
+use crate::workloads::{MANAGERS, VERBS_NAMESPACE};
 use api::object::Object;
 use api::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
@@ -15,14 +17,14 @@ const MAPS: &str = "configmaps";
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let ours = |event: &&Arc<WatchEvent>| {
         let key = &event.object.key;
-        event.act != EventType::Deleted && *key.resource == *MAPS && *key.namespace == *PLACE
+        event.act != EventType::Deleted && *key.resource == *MAPS && *key.namespace == *VERBS_NAMESPACE
     };
     let mut brought = BTreeMap::new();
     for event in evidence.members.reference.events.iter().filter(ours) {
-        owned(&event.object)?;
+        check_managers(&event.object)?;
         brought.insert(event.revision.0, event);
     }
-    evidence.api_calls.iter().try_for_each(|one| gentle(one, &brought))
+    evidence.api_calls.iter().try_for_each(|one| check_unforced_apply(one, &brought))
 }
 
 /// The writer that a value names.
@@ -31,16 +33,16 @@ fn writer(value: &Value) -> Option<&'static str> {
     MANAGERS.into_iter().find(|name| *name == named)
 }
 
-/// The names of those that own a member of `data`.
+/// Returns the managers of a key of `data`.
 fn owners<'a>(value: &'a Value, member: &str) -> BTreeSet<&'a str> {
     let entries = value["metadata"]["managedFields"].as_array().into_iter().flatten();
     let owns = |entry: &&Value| !entry["fieldsV1"]["f:data"][format!("f:{member}")].is_null();
     entries.filter(owns).filter_map(|entry| entry["manager"].as_str()).collect()
 }
 
-fn owned(object: &Object) -> Result<(), String> {
+fn check_managers(object: &Object) -> Result<(), String> {
     let value = object.value();
-    let wrong = |why: String| Err(format!("{} at revision {}: {why}", object.key, object.revision));
+    let wrong = |reason: String| Err(format!("{} at revision {}: {reason}", object.key, object.revision));
     for (member, content) in value["data"].as_object().into_iter().flatten() {
         let Some(writer) = writer(content) else { continue };
         let owners = owners(&value, member);
@@ -52,15 +54,15 @@ fn owned(object: &Object) -> Result<(), String> {
         for member in entry["fieldsV1"]["f:data"].as_object().into_iter().flat_map(|members| members.keys()) {
             let Some(member) = member.strip_prefix("f:") else { continue };
             if value["data"][member].is_null() {
-                return wrong(format!("{} owns {member}, which is not there", entry["manager"]));
+                return wrong(format!("{} owns {member}, which does not exist", entry["manager"]));
             }
         }
     }
     Ok(())
 }
 
-/// That an apply without force took nothing that another owned.
-fn gentle(one: &ApiCall, brought: &BTreeMap<u64, &Arc<WatchEvent>>) -> Result<(), String> {
+/// Checks that an apply without `force` changed no field of another manager.
+fn check_unforced_apply(one: &ApiCall, brought: &BTreeMap<u64, &Arc<WatchEvent>>) -> Result<(), String> {
     let applies = one.method == "PATCH" && one.code == 200 && one.path.contains("force=false");
     let (true, PathTarget::One(key)) = (applies, parse_path(&one.path)) else { return Ok(()) };
     let at = one.answer["metadata"]["resourceVersion"].as_str().and_then(|word| word.parse().ok());
@@ -83,10 +85,10 @@ fn gentle(one: &ApiCall, brought: &BTreeMap<u64, &Arc<WatchEvent>>) -> Result<()
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::Story;
+    use crate::invariants::api_example::LogBuilder;
     use serde_json::json;
 
-    /// `k` is of `ann`, as she says.
+    /// Builds a ConfigMap with the key `k` and the given (manager, key) pairs.
     fn map(value: &str, owners: &[(&str, &str)]) -> Value {
         let owner = |(name, member): &(&str, &str)| {
             let member = format!("f:{member}");
@@ -95,23 +97,23 @@ mod tests {
         };
         let managed: Vec<Value> = owners.iter().map(owner).collect();
         json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"k": value},
-            "metadata": {"namespace": PLACE, "name": "m", "managedFields": managed}})
+            "metadata": {"namespace": VERBS_NAMESPACE, "name": "m", "managedFields": managed}})
     }
 
     #[test]
-    fn breaks_are_found() {
-        let judged = |value: &str, owners: &[(&str, &str)]| {
-            check(&Story::default().put("a", MAPS, map(value, owners)).whole()).err().unwrap_or_default()
+    fn violations_are_found() {
+        let checked = |value: &str, owners: &[(&str, &str)]| {
+            check(&LogBuilder::default().put("a", MAPS, map(value, owners)).build()).err().unwrap_or_default()
         };
-        assert_eq!(judged("ann:1", &[("ann", "k")]), "");
-        assert_eq!(judged("somebody's", &[]), "");
+        assert_eq!(checked("ann:1", &[("ann", "k")]), "");
+        assert_eq!(checked("somebody's", &[]), "");
         for (value, owners, word) in [
             ("ann:1", &[][..], "its owners are {}"),
             ("ann:1", &[("ben", "k")], "its owners are {\"ben\"}"),
             ("ann:1", &[("ann", "k"), ("ben", "k")], "its owners are"),
-            ("ann:1", &[("ann", "k"), ("ben", "gone")], "not there"),
+            ("ann:1", &[("ann", "k"), ("ben", "gone")], "does not exist"),
         ] {
-            let found = judged(value, owners);
+            let found = checked(value, owners);
             assert!(found.contains(word), "{word}: {found}");
         }
     }
@@ -119,14 +121,14 @@ mod tests {
     #[test]
     fn what_is_taken_without_force_is_found() {
         let taken = |by: &str, force: bool| {
-            let story = Story::default().put("a", MAPS, map("ann:1", &[("ann", "k")]));
-            let mut whole = story.put("a", MAPS, map("ben:1", &[("ben", "k")])).whole();
+            let builder = LogBuilder::default().put("a", MAPS, map("ann:1", &[("ann", "k")]));
+            let mut evidence = builder.put("a", MAPS, map("ben:1", &[("ben", "k")])).build();
             let (method, by) = ("PATCH".to_owned(), format!("?fieldManager={by}&force={force}"));
-            let path = format!("/api/v1/namespaces/{PLACE}/configmaps/m{by}");
+            let path = format!("/api/v1/namespaces/{VERBS_NAMESPACE}/configmaps/m{by}");
             let answer = json!({"metadata": {"resourceVersion": "2"}});
             let (name, by) = (None, String::new());
-            whole.api_calls = vec![ApiCall { begin: 0, end: 1, method, path, name, by, code: 200, answer }];
-            check(&whole)
+            evidence.api_calls = vec![ApiCall { begin: 0, end: 1, method, path, name, by, code: 200, answer }];
+            check(&evidence)
         };
         assert_eq!(taken("ben", true), Ok(()));
         assert_eq!(taken("ann", false), Ok(()));

@@ -1,5 +1,5 @@
-//! What a Job counts (Kubernetes' API of batch/v1: `status.succeeded`, `completions`, `parallelism`): each pod that succeeded once, none
-//! forgotten that was let go of, never more pods at work than it may have, and nothing after it has ended.
+//! A Job counts each succeeded pod exactly once, at the latest when it removes the pod's finalizer. It creates no pod
+//! beyond `parallelism` and `completions`, and its result never changes after it has finished.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use api::object::Object;
@@ -12,44 +12,45 @@ const JOBS: &str = "jobs.batch";
 const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
-/// What is known of a Job that was made before our eyes.
+/// The state of a Job that was created during the run.
 #[derive(Default)]
-struct Known {
+struct JobState {
     job: Option<Arc<Object>>,
-    /// Pods at work, by uid.
+    /// The uids of the active pods.
     active: BTreeSet<u128>,
-    /// Successes that were seen while they were still to be counted, and those of them that no longer are: a pod each, or an index each.
+    /// Successes seen with the tracking finalizer, by pod uid or by index. The next field has those whose finalizer was
+    /// then removed.
     won: BTreeSet<u128>,
     released: BTreeSet<u128>,
     index: BTreeMap<u128, u128>,
 }
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let mut all: BTreeMap<u128, Known> = BTreeMap::new();
-    for deed in &evidence.commands {
-        let touched: BTreeSet<u128> = deed.changes.iter().filter_map(|event| fold(&mut all, event)).collect();
-        // A command is atomic: only what it leaves counts.
-        for event in &deed.changes {
-            made(&all, deed, event)?;
-            stays_ended(event)?;
+    let mut all: BTreeMap<u128, JobState> = BTreeMap::new();
+    for command in &evidence.commands {
+        let touched: BTreeSet<u128> = command.changes.iter().filter_map(|event| fold(&mut all, event)).collect();
+        // A command is atomic, so only its final state is checked.
+        for event in &command.changes {
+            check_created_pod(&all, command, event)?;
+            check_result_is_final(event)?;
         }
         for known in touched.iter().filter_map(|uid| all.get(uid)) {
-            known.counts().map_err(|why| format!("{why} at revision {}", deed.changes[0].revision))?;
+            known.counts().map_err(|reason| format!("{reason} at revision {}", command.changes[0].revision))?;
         }
     }
     let rests = evidence.convergence_error.is_none();
-    all.values().filter(|_| rests).try_for_each(Known::forgets_none)
+    all.values().filter(|_| rests).try_for_each(JobState::forgets_none)
 }
 
-/// Takes in one change; the Job that it concerns.
-fn fold(all: &mut BTreeMap<u128, Known>, event: &WatchEvent) -> Option<u128> {
-    let (object, gone) = (&event.object, event.act == EventType::Deleted);
+/// Applies one event and returns the uid of the affected Job.
+fn fold(all: &mut BTreeMap<u128, JobState>, event: &WatchEvent) -> Option<u128> {
+    let (object, deleted) = (&event.object, event.act == EventType::Deleted);
     if &*object.key.resource == JOBS {
         let uid = object.uid.0;
         if event.act == EventType::Added {
-            all.insert(uid, Known::default());
+            all.insert(uid, JobState::default());
         }
-        if gone {
+        if deleted {
             all.remove(&uid);
         }
         all.get_mut(&uid)?.job = Some(object.clone());
@@ -61,18 +62,18 @@ fn fold(all: &mut BTreeMap<u128, Known>, event: &WatchEvent) -> Option<u128> {
     let owner =
         |object: &Object| object.facet.controller().filter(|owner| &*owner.kind == "Job").map(|owner| owner.uid);
     let job = owner(object).or_else(|| owner(event.before.as_deref()?))?;
-    all.get_mut(&job)?.pod(object, gone);
+    all.get_mut(&job)?.pod(object, deleted);
     Some(job)
 }
 
-impl Known {
-    fn pod(&mut self, pod: &Object, gone: bool) {
+impl JobState {
+    fn pod(&mut self, pod: &Object, deleted: bool) {
         let uid = pod.uid.0;
         let phase = pod.facet.field("status.phase");
-        let held =
-            !gone && pod.value()["metadata"]["finalizers"].as_array().is_some_and(|all| all.contains(&TRACKING.into()));
+        let held = !deleted
+            && pod.value()["metadata"]["finalizers"].as_array().is_some_and(|all| all.contains(&TRACKING.into()));
         self.active.remove(&uid);
-        if !gone && pod.facet.deleting.is_none() && !matches!(phase, Some("Succeeded" | "Failed")) {
+        if !deleted && pod.facet.deleting.is_none() && !matches!(phase, Some("Succeeded" | "Failed")) {
             self.active.insert(uid);
         }
         let index = pod.facet.label(INDEX).and_then(|index| index.parse().ok());
@@ -103,7 +104,7 @@ impl Known {
             return Err(format!("{key} counts {counted} successes, there were {won}"));
         }
         if counted < released {
-            return Err(format!("{key} counts {counted} successes, {released} were let go of"));
+            return Err(format!("{key} counts {counted} successes, {released} lost their finalizer"));
         }
         match value["spec"]["completions"].as_u64().filter(|completions| counted > *completions) {
             Some(completions) => Err(format!("{key} counts {counted} successes of {completions}")),
@@ -127,8 +128,8 @@ fn ended(job: &Value, kinds: &[&str]) -> bool {
     conditions.any(|one| one["status"] == "True" && kinds.iter().any(|kind| one["type"] == **kind))
 }
 
-/// How many pods may be at work for it.
-fn may_have(job: &Object) -> u64 {
+/// Returns the maximum number of active pods.
+fn max_active_pods(job: &Object) -> u64 {
     let value = job.value();
     let spec = &value["spec"];
     if spec["suspend"] == true || ended(&value, &["SuccessCriteriaMet", "FailureTarget", "Complete", "Failed"]) {
@@ -138,22 +139,26 @@ fn may_have(job: &Object) -> u64 {
     spec["completions"].as_u64().map_or(parallelism, |all| all.saturating_sub(succeeded(&value)).min(parallelism))
 }
 
-/// A pod was made: its Job must have wanted it, on the view that was decided on or since.
-fn made(all: &BTreeMap<u128, Known>, deed: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
+/// Checks a created pod against its Job's limit, in the decision's view or in the current state.
+fn check_created_pod(
+    all: &BTreeMap<u128, JobState>,
+    command: &AppliedCommand,
+    event: &WatchEvent,
+) -> Result<(), String> {
     let (pod, key) = (&event.object, &event.object.key);
     let owner = pod.facet.controller().filter(|_| event.act == EventType::Added && &*key.resource == "pods");
     let Some((owner, known)) = owner.and_then(|owner| Some((owner, all.get(&owner.uid)?))) else { return Ok(()) };
-    let then = deed.read.get(JOBS, &key.namespace, &owner.name).filter(|job| job.uid.0 == owner.uid);
-    let most = then.into_iter().chain(&known.job).map(|job| may_have(job)).max().unwrap_or(0);
+    let then = command.read.get(JOBS, &key.namespace, &owner.name).filter(|job| job.uid.0 == owner.uid);
+    let most = then.into_iter().chain(&known.job).map(|job| max_active_pods(job)).max().unwrap_or(0);
     let have = known.active.len() as u64;
     if have <= most {
         return Ok(());
     }
-    Err(format!("{key} at revision {} is one of {have} at work, {most} may be", event.revision))
+    Err(format!("{key} at revision {} is one of {have} active pods, the limit is {most}", event.revision))
 }
 
-/// What a Job has counted when it ended is so for ever.
-fn stays_ended(event: &WatchEvent) -> Result<(), String> {
+/// Checks that a finished Job keeps its result and its success count.
+fn check_result_is_final(event: &WatchEvent) -> Result<(), String> {
     let before =
         event.before.as_ref().filter(|_| &*event.object.key.resource == JOBS && event.act != EventType::Deleted);
     let Some((was, is)) = before.map(|before| (before.value(), event.object.value())) else { return Ok(()) };
@@ -162,23 +167,26 @@ fn stays_ended(event: &WatchEvent) -> Result<(), String> {
     if same || !ended(&was, &all) {
         return Ok(());
     }
-    Err(format!("{} had ended and is {} at revision {}", event.object.key, is["status"], event.revision))
+    Err(format!(
+        "{} had finished, but its status changes to {} at revision {}",
+        event.object.key, is["status"], event.revision
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::{Story, owner, pod, uid};
+    use crate::invariants::api_example::{LogBuilder, owner, pod, uid};
     use serde_json::json;
 
     fn job(spec: Value, status: Value) -> Value {
         json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"namespace": "d", "name": "w"}, "spec": spec, "status": status})
     }
 
-    /// A Job of three completions, two at once, and a way to write its pods.
-    fn story() -> (Story, impl Fn(&str, &str, bool) -> Value) {
-        let story = Story::default().put("a", JOBS, job(json!({"completions": 3, "parallelism": 2}), json!({})));
-        let uid = uid(&story.clone().whole(), JOBS, "d", "w");
+    /// Returns a log with a Job of 3 completions and parallelism 2, and a builder for its pods.
+    fn builder() -> (LogBuilder, impl Fn(&str, &str, bool) -> Value) {
+        let builder = LogBuilder::default().put("a", JOBS, job(json!({"completions": 3, "parallelism": 2}), json!({})));
+        let uid = uid(&builder.clone().build(), JOBS, "d", "w");
         let own = move |name: &str, phase: &str, held: bool| {
             let mut pod = pod(name, "n1", 1);
             pod["metadata"]["ownerReferences"] = owner("Job", "w", &uid);
@@ -188,7 +196,7 @@ mod tests {
             }
             pod
         };
-        (story, own)
+        (builder, own)
     }
 
     fn counted(succeeded: u64) -> Value {
@@ -197,45 +205,45 @@ mod tests {
 
     #[test]
     fn breaks_of_the_count_are_found() {
-        let (story, own) = story();
-        let won = story.put("j", "pods", own("p", "Running", true)).put("n", "pods", own("p", "Succeeded", true));
+        let (builder, own) = builder();
+        let won = builder.put("j", "pods", own("p", "Running", true)).put("n", "pods", own("p", "Succeeded", true));
         let once = won.clone().put("j", JOBS, counted(1)).put("j", "pods", own("p", "Succeeded", false));
-        assert_eq!(check(&once.clone().whole()), Ok(()));
-        assert_eq!(check(&once.clone().delete("a", "pods", "d", "p").whole()), Ok(()));
-        let twice = once.put("j", JOBS, counted(2)).whole();
+        assert_eq!(check(&once.clone().build()), Ok(()));
+        assert_eq!(check(&once.clone().delete("a", "pods", "d", "p").build()), Ok(()));
+        let twice = once.put("j", JOBS, counted(2)).build();
         assert!(check(&twice).is_err_and(|found| found.contains("counts 2 successes, there were 1")));
-        let forgotten = won.clone().put("j", "pods", own("p", "Succeeded", false)).whole();
-        assert!(check(&forgotten).is_err_and(|found| found.contains("counts 0 successes, 1 were let go of")));
-        let lost = won.clone().delete("a", "pods", "d", "p").whole();
-        assert!(check(&lost).is_err_and(|found| found.contains("1 were let go of")));
-        assert!(check(&won.whole()).is_err_and(|found| found.contains("0 successes of 1 in the end")));
+        let forgotten = won.clone().put("j", "pods", own("p", "Succeeded", false)).build();
+        assert!(check(&forgotten).is_err_and(|found| found.contains("counts 0 successes, 1 lost their finalizer")));
+        let lost = won.clone().delete("a", "pods", "d", "p").build();
+        assert!(check(&lost).is_err_and(|found| found.contains("1 lost their finalizer")));
+        assert!(check(&won.build()).is_err_and(|found| found.contains("0 successes of 1 in the end")));
     }
 
     #[test]
     fn breaks_of_its_bounds_are_found() {
-        let (story, own) = story();
-        let two = story.put("j", "pods", own("p", "Running", true)).put("j", "pods", own("q", "Pending", true));
-        assert_eq!(check(&two.clone().whole()), Ok(()));
-        let three = two.put("j", "pods", own("r", "Pending", true)).whole();
-        assert!(check(&three).is_err_and(|found| found.contains("one of 3 at work, 2 may be")));
-        let (story, own) = self::story();
-        let suspended = story.put("a", JOBS, job(json!({"parallelism": 2, "suspend": true}), json!({})));
+        let (builder, own) = builder();
+        let two = builder.put("j", "pods", own("p", "Running", true)).put("j", "pods", own("q", "Pending", true));
+        assert_eq!(check(&two.clone().build()), Ok(()));
+        let three = two.put("j", "pods", own("r", "Pending", true)).build();
+        assert!(check(&three).is_err_and(|found| found.contains("one of 3 active pods, the limit is 2")));
+        let (builder, own) = self::builder();
+        let suspended = builder.put("a", JOBS, job(json!({"parallelism": 2, "suspend": true}), json!({})));
         let suspended = suspended.put("a", JOBS, job(json!({"parallelism": 2, "suspend": true}), json!({"ready": 0})));
-        let pods = suspended.put("j", "pods", own("p", "Pending", true)).whole();
-        assert!(check(&pods).is_err_and(|found| found.contains("one of 1 at work, 0 may be")));
-        let many = (0..4).fold(self::story().0, |story, number| {
+        let pods = suspended.put("j", "pods", own("p", "Pending", true)).build();
+        assert!(check(&pods).is_err_and(|found| found.contains("one of 1 active pods, the limit is 0")));
+        let many = (0..4).fold(self::builder().0, |builder, number| {
             let name = format!("p{number}");
-            let story = story.put("j", "pods", own(&name, "Succeeded", true)).put("j", JOBS, counted(number + 1));
-            story.put("j", "pods", own(&name, "Succeeded", false))
+            let builder = builder.put("j", "pods", own(&name, "Succeeded", true)).put("j", JOBS, counted(number + 1));
+            builder.put("j", "pods", own(&name, "Succeeded", false))
         });
-        assert!(check(&many.whole()).is_err_and(|found| found.contains("counts 4 successes of 3")));
+        assert!(check(&many.build()).is_err_and(|found| found.contains("counts 4 successes of 3")));
     }
 
     #[test]
     fn an_index_is_counted_once_and_an_end_is_final() {
         let spec = || json!({"completions": 2, "parallelism": 2, "completionMode": "Indexed"});
-        let story = Story::default().put("a", JOBS, job(spec(), json!({})));
-        let uid = uid(&story.clone().whole(), JOBS, "d", "w");
+        let builder = LogBuilder::default().put("a", JOBS, job(spec(), json!({})));
+        let uid = uid(&builder.clone().build(), JOBS, "d", "w");
         let own = |name: &str, held: bool| {
             let mut pod = pod(name, "n1", 1);
             pod["metadata"]["labels"] = json!({INDEX: "0"});
@@ -244,14 +252,14 @@ mod tests {
             pod["status"]["phase"] = "Succeeded".into();
             pod
         };
-        let both = ["p", "q"].into_iter().fold(story, |story, name| story.put("j", "pods", own(name, true)));
+        let both = ["p", "q"].into_iter().fold(builder, |builder, name| builder.put("j", "pods", own(name, true)));
         let one = both.put("j", JOBS, job(spec(), json!({"succeeded": 1}))).put("j", "pods", own("p", false));
         let one = one.put("j", "pods", own("q", false));
-        assert_eq!(check(&one.clone().whole()), Ok(()));
-        let two = one.clone().put("j", JOBS, job(spec(), json!({"succeeded": 2}))).whole();
+        assert_eq!(check(&one.clone().build()), Ok(()));
+        let two = one.clone().put("j", JOBS, job(spec(), json!({"succeeded": 2}))).build();
         assert!(check(&two).is_err_and(|found| found.contains("counts 2 successes, there were 1")));
         let failed = json!({"succeeded": 1, "conditions": [{"type": "Failed", "status": "True"}]});
         let again = one.put("j", JOBS, job(spec(), failed)).put("j", JOBS, job(spec(), json!({"succeeded": 1})));
-        assert!(check(&again.whole()).is_err_and(|found| found.contains("had ended")));
+        assert!(check(&again.build()).is_err_and(|found| found.contains("had finished")));
     }
 }

@@ -1,4 +1,4 @@
-//! A small run in which everything holds: each invariant's tests break it in their own way.
+//! Evidence of a small, correct run. The tests of each log invariant modify it to cause a violation.
 use crate::evidence::log::{FinalState, LogEvidence, MemberLog, Record, Recovery};
 use crate::evidence::log_calls::{LogCall, LogHistory, LogOperation, LogResult, LogWatch, ObservedState, ReadResult};
 use crate::harness::log_client::{RESOURCE, body, command};

@@ -1,11 +1,12 @@
-//! Calls take effect between their begin and their end, in one order, which is the log's (Herlihy and Wing, "Linearizability").
-//! The log's index gives that order, so the check is a sort and a sweep: an ended call's place may not lie after that of a call
-//! that began later, and a read must have seen exactly the state at its place.
+//! Log calls are linearizable in the order of the log (Herlihy and Wing, "Linearizability").
+//!
+//! The index gives the order, so no search is needed. A call must not have a higher index than a call that began after
+//! it ended, and a read must return exactly the state at its index.
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::{LogCall, LogOperation, LogResult};
 use crate::world::clock::Nanos;
 
-struct Placed<'a> {
+struct IndexedCall<'a> {
     call: &'a LogCall,
     index: u64,
     /// A write has an index of its own; a read shares that of the last entry it saw.
@@ -17,21 +18,21 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     for call in &evidence.history.calls {
         match (&call.operation, &call.result) {
             (LogOperation::Write(command), _) => {
-                // A command of unknown outcome that stands in the log did begin before it took effect.
+                // A command with an unknown outcome is checked too if it is in the log.
                 let place = evidence.reference.commands.get(&command.id).and_then(|places| places.first());
-                placed.extend(place.map(|(index, _)| Placed { call, index: *index, write: true }));
+                placed.extend(place.map(|(index, _)| IndexedCall { call, index: *index, write: true }));
             }
             (LogOperation::Read(_), LogResult::Read(found)) => {
-                placed.push(Placed { call, index: found.index, write: false });
-                contents(evidence, call)?;
+                placed.push(IndexedCall { call, index: found.index, write: false });
+                check_read(evidence, call)?;
             }
             _ => {}
         }
     }
-    order(placed)
+    check_order(placed)
 }
 
-fn contents(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
+fn check_read(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
     let (LogOperation::Read(key), LogResult::Read(found)) = (&call.operation, &call.result) else { return Ok(()) };
     let view = evidence.reference.at(found.index);
     if (view.revision(), view.hash(), view.get_key(key)) == (found.revision, found.hash, found.object.as_ref()) {
@@ -48,14 +49,14 @@ fn contents(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
     ))
 }
 
-fn order(placed: Vec<Placed<'_>>) -> Result<(), String> {
-    let mut ends: Vec<(Nanos, &Placed<'_>)> =
+fn check_order(placed: Vec<IndexedCall<'_>>) -> Result<(), String> {
+    let mut ends: Vec<(Nanos, &IndexedCall<'_>)> =
         placed.iter().filter_map(|place| Some((place.call.end?, place))).collect();
     ends.sort_by_key(|(end, _)| *end);
-    let mut begins: Vec<&Placed<'_>> = placed.iter().collect();
+    let mut begins: Vec<&IndexedCall<'_>> = placed.iter().collect();
     begins.sort_by_key(|place| place.call.begin);
     let mut ends = ends.into_iter().peekable();
-    let mut highest: Option<&Placed<'_>> = None;
+    let mut highest: Option<&IndexedCall<'_>> = None;
     for place in begins {
         while let Some((_, ended)) = ends.next_if(|(end, _)| *end < place.call.begin) {
             if highest.is_none_or(|highest| ended.index > highest.index) {
@@ -80,11 +81,11 @@ mod tests {
     use crate::invariants::log_example;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut stale = good.clone();
-        // The example's last call reads at the end; now it reads what was true before the last write.
+        // Make the example's final read stale: it returns the state before the last write.
         let call = stale.history.calls.last_mut().expect("a read");
         let LogResult::Read(found) = &mut call.result else { panic!("the last call is a read") };
         let past = stale.reference.at(found.index - 1);
@@ -98,7 +99,7 @@ mod tests {
         assert!(check(&wrong).is_err_and(|found| found.contains("the log says")));
         let mut early = good;
         let first = early.history.calls[0].clone();
-        early.history.calls[0].begin = first.end.expect("told") + 1_000_000;
+        early.history.calls[0].begin = first.end.expect("the call has ended") + 1_000_000;
         early.history.calls[0].end = None;
         assert!(check(&early).is_err_and(|found| found.contains("took effect at index")));
     }

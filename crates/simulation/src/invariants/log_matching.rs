@@ -1,14 +1,14 @@
-//! One record at each index, on every member (Raft, figure 3: log matching and state machine safety), without a hole, and
-//! with terms and stamps that never go back.
+//! All members have the same record at each index (Raft, figure 3: log matching). A log has no holes, and its terms and
+//! timestamps never decrease.
 use crate::evidence::log::{LogEvidence, MemberLog};
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     for log in &evidence.logs {
-        alone(log)?;
+        check_log(log)?;
     }
     let Some(longest) = evidence.logs.iter().max_by_key(|log| log.records.len()) else { return Ok(()) };
     for log in &evidence.logs {
-        // One that keeps little begins later.
+        // A log with short retention starts at a later index.
         let first = log
             .records
             .first()
@@ -25,7 +25,7 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     Ok(())
 }
 
-fn alone(log: &MemberLog) -> Result<(), String> {
+fn check_log(log: &MemberLog) -> Result<(), String> {
     let member = log.member.0;
     let (mut term, mut time) = (0, api::revision::Millis(0));
     for (place, record) in log.records.iter().enumerate() {
@@ -34,7 +34,7 @@ fn alone(log: &MemberLog) -> Result<(), String> {
         }
         let stamp = record.entry.as_ref().map_or(time, |entry| entry.time);
         if record.term < term || stamp < time {
-            return Err(format!("member {member}: term or stamp goes back at index {}", record.index));
+            return Err(format!("member {member}: the term or timestamp decreases at index {}", record.index));
         }
         (term, time) = (record.term, stamp);
     }
@@ -47,7 +47,7 @@ mod tests {
     use crate::invariants::log_example;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut other = good.clone();
@@ -58,6 +58,6 @@ mod tests {
         assert!(check(&hole).is_err_and(|found| found.contains("hole")));
         let mut back = good;
         back.logs[2].records[3].entry.as_mut().expect("an entry").time = api::revision::Millis(1);
-        assert!(check(&back).is_err_and(|found| found.contains("goes back")));
+        assert!(check(&back).is_err_and(|found| found.contains("decreases")));
     }
 }

@@ -1,5 +1,7 @@
-//! No update is lost and none is made twice: who writes under the version it read writes upon that version and no other (compare-and-swap on
-//! `resourceVersion`; Kubernetes API conventions, "Concurrency Control and Consistency"; client-go's leader election rests on it).
+//! No update is lost or applied twice: a write with a `resourceVersion` replaces exactly that version.
+//!
+//! See the Kubernetes API conventions, "Concurrency Control and Consistency". client-go's leader election depends on
+//! this.
 use crate::evidence::Evidence;
 use crate::workloads::{COUNTER, LEASE};
 use api::object::Object;
@@ -11,16 +13,16 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         let is = |(resource, namespace, name): (&str, &str, &str)| {
             (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name)
         };
-        // Made anew, it begins anew.
+        // A recreated object starts a new count.
         if before.uid != event.object.uid || event.act == api::watch_event::EventType::Deleted {
             continue;
         }
         let (old, new) = (before.value(), event.object.value());
         if is(COUNTER) {
-            counter(&old, &new).map_err(|why| format!("{key} at revision {}: {why}", revision(&event.object)))?;
+            counter(&old, &new).map_err(|reason| format!("{key} at revision {}: {reason}", revision(&event.object)))?;
         }
         if is(LEASE) {
-            lease(&old, &new).map_err(|why| format!("{key} at revision {}: {why}", revision(&event.object)))?;
+            lease(&old, &new).map_err(|reason| format!("{key} at revision {}: {reason}", revision(&event.object)))?;
         }
     }
     Ok(())
@@ -34,9 +36,9 @@ fn counter(old: &Value, new: &Value) -> Result<(), String> {
     let count = |value: &Value| value["data"]["count"].as_str().and_then(|count| count.parse::<u64>().ok());
     match (count(old), count(new)) {
         (Some(before), Some(after)) if after == before + 1 => Ok(()),
-        // A change of something else leaves it as it is.
+        // Only other fields changed.
         (before, after) if before == after && old["data"] == new["data"] => Ok(()),
-        (before, after) => Err(format!("the count goes from {before:?} to {after:?}")),
+        (before, after) => Err(format!("the count changes from {before:?} to {after:?}")),
     }
 }
 
@@ -56,17 +58,17 @@ fn lease(old: &Value, new: &Value) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::Story;
+    use crate::invariants::api_example::LogBuilder;
     use serde_json::json;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let count = |count: u64| {
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": COUNTER.1, "name": COUNTER.2},
                 "data": {"count": count.to_string()}})
         };
         let counted = |counts: &[u64]| {
-            counts.iter().fold(Story::default(), |story, at| story.put("a", "configmaps", count(*at))).whole()
+            counts.iter().fold(LogBuilder::default(), |builder, at| builder.put("a", "configmaps", count(*at))).build()
         };
         assert_eq!(check(&counted(&[0, 1, 2])), Ok(()));
         assert!(check(&counted(&[0, 1, 3])).is_err_and(|found| found.contains("from Some(1) to Some(3)")));
@@ -77,8 +79,8 @@ mod tests {
                 "metadata": {"namespace": LEASE.1, "name": LEASE.2}})
         };
         let led = |spans: &[(&str, u64)]| {
-            let put = |story: Story, at: &(&str, u64)| story.put("a", LEASE.0, lease(at.0, at.1));
-            spans.iter().fold(Story::default(), put).whole()
+            let put = |builder: LogBuilder, at: &(&str, u64)| builder.put("a", LEASE.0, lease(at.0, at.1));
+            spans.iter().fold(LogBuilder::default(), put).build()
         };
         assert_eq!(check(&led(&[("a", 0), ("a", 0), ("b", 1)])), Ok(()));
         assert!(check(&led(&[("a", 1), ("b", 1)])).is_err_and(|found| found.contains("then by")));

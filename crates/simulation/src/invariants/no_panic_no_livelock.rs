@@ -1,5 +1,4 @@
-//! No task panics, none goes round in a circle, and no member finds that its state differs from the others'
-//! (hash agreement of the members among themselves).
+//! No task panics, there is no livelock, and no member detects that its state hash differs from the others'.
 use crate::evidence::log::LogEvidence;
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
@@ -7,9 +6,9 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
         return Err(format!("task {:?} of node {} panicked: {}", panic.task, panic.node.0, panic.message));
     }
     if let Some(task) = &evidence.livelock {
-        return Err(format!("tasks go round in a circle; the last was {task:?}"));
+        return Err(format!("livelock: tasks keep waking each other; the last was {task:?}"));
     }
-    evidence.diverged.first().map_or(Ok(()), |why| Err(format!("a member diverged: {why}")))
+    evidence.diverged.first().map_or(Ok(()), |reason| Err(format!("a member diverged: {reason}")))
 }
 
 #[cfg(test)]
@@ -20,11 +19,11 @@ mod tests {
     use crate::world::trace::Node;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let mut evidence = log_example::evidence();
         assert_eq!(check(&evidence), Ok(()));
         evidence.livelock = Some("raft".into());
-        assert!(check(&evidence).is_err_and(|found| found.contains("circle")));
+        assert!(check(&evidence).is_err_and(|found| found.contains("livelock")));
         evidence.panics.push(Panicked { node: Node(2), task: "raft", message: "no".into() });
         assert!(check(&evidence).is_err_and(|found| found.contains("panicked")));
         let mut evidence = log_example::evidence();

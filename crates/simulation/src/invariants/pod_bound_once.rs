@@ -1,4 +1,4 @@
-//! A pod is bound once: `spec.nodeName` never changes and never goes (Kubernetes' API: the binding of a pod is final).
+//! A pod is bound once: after `spec.nodeName` is set, it never changes.
 use crate::evidence::Evidence;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
@@ -8,7 +8,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         let Some(before) = event.before.as_ref() else { continue };
         let (was, is) = (node(before), node(&event.object));
         if !was.is_empty() && was != is {
-            return Err(format!("{} goes from node {was} to {is:?} at revision {}", event.object.key, event.revision));
+            return Err(format!("{} moves from node {was} to {is:?} at revision {}", event.object.key, event.revision));
         }
     }
     Ok(())
@@ -17,13 +17,13 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::{Story, pod};
+    use crate::invariants::api_example::{LogBuilder, pod};
 
     #[test]
-    fn breaks_are_found() {
-        let story = || Story::default().put("a", "pods", pod("p", "", 1)).put("s", "pods", pod("p", "n1", 1));
-        assert_eq!(check(&story().whole()), Ok(()));
-        let moved = story().put("s", "pods", pod("p", "n2", 1)).whole();
-        assert!(check(&moved).is_err_and(|found| found.contains("goes from node n1")));
+    fn violations_are_found() {
+        let builder = || LogBuilder::default().put("a", "pods", pod("p", "", 1)).put("s", "pods", pod("p", "n1", 1));
+        assert_eq!(check(&builder().build()), Ok(()));
+        let moved = builder().put("s", "pods", pod("p", "n2", 1)).build();
+        assert!(check(&moved).is_err_and(|found| found.contains("moves from node n1")));
     }
 }

@@ -1,6 +1,7 @@
-//! What is counted never exceeds what a ResourceQuota allows (Kubernetes' admission plug-in ResourceQuota, which promises less): whenever
-//! something comes, all that is there of its like is within `spec.hard` as it then is. Lowering the limit takes nothing away. A write that was
-//! decided on before a quota counted its like is as if it had been there before. Sums are made anew here, without production's.
+//! No write raises the usage of a ResourceQuota above its current `spec.hard`. This is stricter than Kubernetes.
+//!
+//! Lowering a limit deletes nothing, and a write based on a view from before the limit existed is exempt. This check
+//! sums the usage independently of the production code.
 use crate::evidence::Evidence;
 use api::object::Object;
 use api::object::key::Key;
@@ -11,35 +12,35 @@ use std::collections::{BTreeMap, BTreeSet};
 const QUOTAS: &str = "resourcequotas";
 
 #[derive(Default)]
-struct Now {
-    /// By namespace: what is there.
+struct QuotaState {
+    /// The existing objects by namespace.
     objects: BTreeMap<std::sync::Arc<str>, BTreeMap<Key, std::sync::Arc<Object>>>,
-    quotas: BTreeMap<Key, Limits>,
+    quotas: BTreeMap<Key, QuotaLimits>,
 }
 
-/// Limits in thousandths, from when on each has counted, and what came too early to be charged.
+/// Each limit in thousandths with the revision that introduced it, and the uids of exempt objects.
 #[derive(Default)]
-struct Limits {
+struct QuotaLimits {
     hard: BTreeMap<String, (i64, Revision)>,
     early: BTreeSet<u128>,
 }
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let mut now = Now::default();
-    for deed in &evidence.commands {
-        for event in &deed.changes {
-            now.fold(event);
+    let mut state = QuotaState::default();
+    for command in &evidence.commands {
+        for event in &command.changes {
+            state.fold(event);
         }
-        // A command is atomic: only what it leaves counts.
-        for event in deed.changes.iter().filter(|event| event.act != EventType::Deleted) {
-            now.judge(event, deed.read.revision())?;
+        // A command is atomic, so only its final state is checked.
+        for event in command.changes.iter().filter(|event| event.act != EventType::Deleted) {
+            state.check_write(event, command.read.revision())?;
         }
     }
     Ok(())
 }
 
-/// Thousandths that a quota counts of an object under this name; `None` for names that are not judged here.
-fn takes(name: &str, object: &Object) -> i64 {
+/// Returns an object's usage of the quota resource `name` in thousandths, or 0 if the check does not know the name.
+fn usage(name: &str, object: &Object) -> i64 {
     let resource = &*object.key.resource;
     let finished = matches!(object.facet.field("status.phase"), Some("Succeeded" | "Failed"));
     let living = resource == "pods" && !finished;
@@ -53,7 +54,7 @@ fn takes(name: &str, object: &Object) -> i64 {
     }
 }
 
-impl Now {
+impl QuotaState {
     fn fold(&mut self, event: &WatchEvent) {
         let object = &event.object;
         let key = &object.key;
@@ -68,7 +69,7 @@ impl Now {
         }
         there.insert(key.clone(), object.clone());
         let value = object.value();
-        // Which pods a scope means is tested beside what reads it.
+        // Quota scopes have their own unit tests.
         if &*key.resource != QUOTAS || value["spec"]["scopes"].is_array() || value["spec"]["scopeSelector"].is_object()
         {
             return;
@@ -82,13 +83,13 @@ impl Now {
         }
     }
 
-    fn judge(&mut self, event: &WatchEvent, read: Revision) -> Result<(), String> {
+    fn check_write(&mut self, event: &WatchEvent, read: Revision) -> Result<(), String> {
         let object = &event.object;
         let Some(there) = self.objects.get(&object.key.namespace) else { return Ok(()) };
         for (key, limits) in self.quotas.iter_mut().filter(|(key, _)| key.namespace == object.key.namespace) {
             for (name, (hard, since)) in &limits.hard {
-                let before = event.before.as_deref().map_or(0, |before| takes(name, before));
-                if takes(name, object) <= before {
+                let before = event.before.as_deref().map_or(0, |before| usage(name, before));
+                if usage(name, object) <= before {
                     continue;
                 }
                 if read < *since {
@@ -96,7 +97,7 @@ impl Now {
                     continue;
                 }
                 let counted = there.values().filter(|other| !limits.early.contains(&other.uid.0));
-                let sum: i64 = counted.map(|other| takes(name, other)).sum();
+                let sum: i64 = counted.map(|other| usage(name, other)).sum();
                 if sum > *hard {
                     let revision = event.revision;
                     return Err(format!(
@@ -113,7 +114,7 @@ impl Now {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::{Story, pod};
+    use crate::invariants::api_example::{LogBuilder, pod};
     use serde_json::{Value, json};
 
     fn quota(pods: &str) -> Value {
@@ -122,25 +123,25 @@ mod tests {
     }
 
     #[test]
-    fn breaks_are_found() {
-        let one = || Story::default().put("a", QUOTAS, quota("1")).put("a", "pods", pod("p", "", 100));
-        assert_eq!(check(&one().whole()), Ok(()));
-        let two = one().put("a", "pods", pod("q", "", 100)).whole();
+    fn violations_are_found() {
+        let one = || LogBuilder::default().put("a", QUOTAS, quota("1")).put("a", "pods", pod("p", "", 100));
+        assert_eq!(check(&one().build()), Ok(()));
+        let two = one().put("a", "pods", pod("q", "", 100)).build();
         assert!(check(&two).is_err_and(|found| found.contains("2000 of 1000 thousandths of pods")));
-        let after = one().delete("a", "pods", "d", "p").put("a", "pods", pod("q", "", 100)).whole();
+        let after = one().delete("a", "pods", "d", "p").put("a", "pods", pod("q", "", 100)).build();
         assert_eq!(check(&after), Ok(()));
         let raised = one().put("a", QUOTAS, quota("2")).put("a", "pods", pod("q", "", 100));
-        assert_eq!(check(&raised.clone().whole()), Ok(()));
-        assert_eq!(check(&raised.put("a", QUOTAS, quota("1")).whole()), Ok(()), "lowering takes nothing away");
-        let large = Story::default().put("a", QUOTAS, quota("9")).put("a", "pods", pod("p", "", 501)).whole();
+        assert_eq!(check(&raised.clone().build()), Ok(()));
+        assert_eq!(check(&raised.put("a", QUOTAS, quota("1")).build()), Ok(()), "lowering a limit is allowed");
+        let large = LogBuilder::default().put("a", QUOTAS, quota("9")).put("a", "pods", pod("p", "", 501)).build();
         assert!(check(&large).is_err_and(|found| found.contains("requests.cpu")));
     }
 
     #[test]
     fn what_was_under_way_when_the_quota_came_was_there_before() {
-        let late = |story: Story, behind| story.together("a", behind, vec![("pods", pod("late", "", 100))]);
-        let story = || Story::default().put("a", QUOTAS, quota("0"));
-        assert_eq!(check(&late(story(), 1).whole()), Ok(()));
-        assert!(check(&late(story(), 0).whole()).is_err());
+        let late = |builder: LogBuilder, behind| builder.put_all("a", behind, vec![("pods", pod("late", "", 100))]);
+        let builder = || LogBuilder::default().put("a", QUOTAS, quota("0"));
+        assert_eq!(check(&late(builder(), 1).build()), Ok(()));
+        assert!(check(&late(builder(), 0).build()).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! Revisions are dense and never go back: in the log, in a life of a member, for a watcher.
+//! Revisions in the log have no gaps. The revisions of a member's process and of a watch never decrease.
 use crate::evidence::log::LogEvidence;
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ mod tests {
     use api::revision::Revision;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut gap = good.clone();

@@ -1,6 +1,8 @@
-//! Never more pods than wanted: a ReplicaSet makes no pod beyond its `replicas`, and a Deployment's ReplicaSets are never raised beyond
-//! what it wants and may have in addition (Kubernetes' API: `spec.replicas`, `strategy.rollingUpdate.maxSurge`). Never fewer than must be
-//! kept: a rollout takes no available pod away while no more are available than that (`maxUnavailable`).
+//! Scaling and rollouts stay within their bounds.
+//!
+//! - A ReplicaSet creates no pod beyond `spec.replicas`.
+//! - A Deployment never scales its ReplicaSets up beyond `spec.replicas` plus `maxSurge`.
+//! - A rollout never removes more available pods than `maxUnavailable` allows.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use api::object::Object;
@@ -13,29 +15,29 @@ use store::view::View;
 const SETS: &str = "replicasets.apps";
 const DEPLOYMENTS: &str = "deployments.apps";
 
-/// The objects as they were at each revision in turn.
+/// The state after the commands checked so far.
 #[derive(Default)]
-struct Now {
-    /// By controller: its pods that count, and its ReplicaSets with their replicas.
+struct ReplicaState {
+    /// The active pods by controller uid. The next field has the ReplicaSets and their replicas.
     pods: BTreeMap<u128, BTreeMap<u128, ()>>,
     sets: BTreeMap<u128, BTreeMap<u128, i64>>,
-    /// The newest of each.
+    /// The newest version of each object, by uid.
     objects: BTreeMap<u128, Arc<Object>>,
 }
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let mut now = Now::default();
-    for deed in &evidence.commands {
-        for event in &deed.changes {
+    let mut now = ReplicaState::default();
+    for command in &evidence.commands {
+        for event in &command.changes {
             now.fold(event);
         }
-        // A command is atomic: only what it leaves counts.
-        for event in &deed.changes {
+        // A command is atomic, so only its final state is checked.
+        for event in &command.changes {
             match &*event.object.key.resource {
-                "pods" if event.act == EventType::Added => now.pod(deed, event)?,
+                "pods" if event.act == EventType::Added => now.pod(command, event)?,
                 SETS => {
-                    now.set(deed, event)?;
-                    keeps(deed, event)?;
+                    now.set(command, event)?;
+                    check_scale_down(command, event)?;
                 }
                 _ => {}
             }
@@ -48,21 +50,21 @@ fn replicas(object: &Object) -> i64 {
     object.value()["spec"]["replicas"].as_i64().unwrap_or(1)
 }
 
-impl Now {
+impl ReplicaState {
     fn fold(&mut self, event: &WatchEvent) {
         let object = &event.object;
-        let gone = event.act == EventType::Deleted;
+        let deleted = event.act == EventType::Deleted;
         let resource = &*object.key.resource;
         if ![DEPLOYMENTS, SETS, "pods"].contains(&resource) {
             return;
         }
-        if gone {
+        if deleted {
             self.objects.remove(&object.uid.0);
         } else {
             self.objects.insert(object.uid.0, object.clone());
         }
         let finished = matches!(object.facet.field("status.phase"), Some("Succeeded" | "Failed"));
-        let counts = !gone && object.facet.deleting.is_none() && !finished;
+        let counts = !deleted && object.facet.deleting.is_none() && !finished;
         let before = event.before.as_deref().and_then(|before| before.facet.controller()).map(|owner| owner.uid);
         let owner = object.facet.controller().map(|owner| owner.uid);
         for uid in before.into_iter().chain(owner) {
@@ -80,11 +82,11 @@ impl Now {
         }
     }
 
-    /// A pod was made: its ReplicaSet must have wanted it, on the view that was decided on or since.
-    fn pod(&self, deed: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
+    /// Checks a created pod against the replicas of its ReplicaSet.
+    fn pod(&self, command: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
         let owner = event.object.facet.controller().filter(|owner| &*owner.kind == "ReplicaSet");
         let Some(owner) = owner else { return Ok(()) };
-        let wanted = self.most(deed, SETS, &event.object.key.namespace, owner, |set, _| replicas(set));
+        let wanted = self.most(command, SETS, &event.object.key.namespace, owner, |set, _| replicas(set));
         let have = self.pods.get(&owner.uid).map_or(0, BTreeMap::len);
         if i64::try_from(have).unwrap_or(i64::MAX) > wanted {
             let key = &event.object.key;
@@ -93,14 +95,14 @@ impl Now {
         Ok(())
     }
 
-    /// A ReplicaSet was made or raised: its Deployment must have wanted it.
-    fn set(&self, deed: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
+    /// Checks a created or scaled-up ReplicaSet against the limit of its Deployment.
+    fn set(&self, command: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
         let before = event.before.as_deref().map_or(0, replicas);
         let Some(owner) = event.object.facet.controller() else { return Ok(()) };
         if event.act == EventType::Deleted || replicas(&event.object) <= before || owner.kind.as_ref() != "Deployment" {
             return Ok(());
         }
-        let wanted = self.most(deed, DEPLOYMENTS, &event.object.key.namespace, owner, |object, _| {
+        let wanted = self.most(command, DEPLOYMENTS, &event.object.key.namespace, owner, |object, _| {
             let value = object.value();
             let desired = replicas(object);
             desired + surge(&value, desired)
@@ -113,32 +115,32 @@ impl Now {
         Ok(())
     }
 
-    /// The most that the owner allows, as it was decided on or is now.
+    /// Returns the higher of the owner's limits in the decision's view and in the current state.
     fn most(
         &self,
-        deed: &AppliedCommand,
+        command: &AppliedCommand,
         resource: &str,
         namespace: &str,
         owner: &api::object::facet::Owner,
         allows: impl Fn(&Object, &View) -> i64,
     ) -> i64 {
-        let then = deed.read.get(resource, namespace, &owner.name).filter(|object| object.uid.0 == owner.uid);
+        let then = command.read.get(resource, namespace, &owner.name).filter(|object| object.uid.0 == owner.uid);
         let now = self.objects.get(&owner.uid);
-        then.into_iter().chain(now).map(|object| allows(object, &deed.read)).max().unwrap_or(0)
+        then.into_iter().chain(now).map(|object| allows(object, &command.read)).max().unwrap_or(0)
     }
 }
 
-/// A ReplicaSet was lowered by a rollout: enough pods of all must be left that are available, on the view that was decided on. When the
-/// Deployment itself is scaled all are scaled with it, and nothing is promised.
-fn keeps(deed: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
+/// Checks that scaling a ReplicaSet down leaves enough available pods in the decision's view. Scaling the Deployment
+/// itself is exempt.
+fn check_scale_down(command: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
     let Some(before) = event.before.as_deref().filter(|_| event.act != EventType::Deleted) else { return Ok(()) };
     let (Some(owner), namespace) = (event.object.facet.controller(), &event.object.key.namespace) else {
         return Ok(());
     };
-    let deployment = deed.read.get(DEPLOYMENTS, namespace, &owner.name).filter(|object| object.uid.0 == owner.uid);
+    let deployment = command.read.get(DEPLOYMENTS, namespace, &owner.name).filter(|object| object.uid.0 == owner.uid);
     let Some(deployment) = deployment.filter(|_| replicas(&event.object) < replicas(before)) else { return Ok(()) };
     let (desired, spec) = (replicas(deployment), deployment.value());
-    let sets = deed.read.list(SETS, Some(namespace));
+    let sets = command.read.list(SETS, Some(namespace));
     let ours = |set: &&Arc<Object>| set.facet.controller().is_some_and(|other| other.uid == owner.uid);
     let (mut had, mut has) = (0, 0);
     for set in sets.filter(ours) {
@@ -148,7 +150,7 @@ fn keeps(deed: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
         if spec["spec"]["strategy"]["type"] == "Recreate" || replicas(set) > 0 && !sized {
             return Ok(());
         }
-        let change = deed.changes.iter().rev().find(|change| change.object.uid == set.uid);
+        let change = command.changes.iter().rev().find(|change| change.object.uid == set.uid);
         let after = change.map_or_else(|| replicas(set), |change| replicas(&change.object));
         let available = value["status"]["availableReplicas"].as_i64().unwrap_or(0);
         had += available.min(replicas(set));
@@ -158,25 +160,25 @@ fn keeps(deed: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
     if has < least {
         let (key, at) = (&event.object.key, event.revision);
         return Err(format!(
-            "lowering {key} at revision {at} leaves {has} pods available of {had}, {least} must be kept"
+            "scaling down {key} at revision {at} leaves {has} pods available of {had}, {least} must be kept"
         ));
     }
     Ok(())
 }
 
-/// What a Deployment may have in addition.
+/// Resolves `maxSurge`.
 fn surge(deployment: &Value, desired: i64) -> i64 {
     let strategy = &deployment["spec"]["strategy"];
     if strategy["type"] == "Recreate" { 0 } else { share(&strategy["rollingUpdate"]["maxSurge"], desired, 99) }
 }
 
-/// How many may be missing while it rolls: one at least, or it could not.
+/// Resolves `maxUnavailable`. It is at least 1 if there is no surge.
 fn unavailable(deployment: &Value, desired: i64) -> i64 {
     let missing = share(&deployment["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"], desired, 0);
     if missing == 0 && surge(deployment, desired) == 0 { 1 } else { missing }
 }
 
-/// A number, or a share of `desired` in percent, a quarter if nothing is said; `up` hundredths are added before it is cut.
+/// Resolves a number or a percentage of `desired`; the default is 25%. `up` is 99 to round up and 0 to round down.
 fn share(value: &Value, desired: i64, up: i64) -> i64 {
     match value {
         Value::Number(number) => number.as_i64().unwrap_or(0),
@@ -188,7 +190,7 @@ fn share(value: &Value, desired: i64, up: i64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::{Story, owner, pod, uid};
+    use crate::invariants::api_example::{LogBuilder, owner, pod, uid};
     use serde_json::json;
 
     fn set(replicas: u64, owner: Value) -> Value {
@@ -203,14 +205,14 @@ mod tests {
     }
 
     #[test]
-    fn breaks_are_found() {
-        let story = || Story::default().put("d", SETS, set(1, json!([])));
-        let uid = uid(&story().whole(), SETS, "d", "s");
-        let one = || story().put("r", "pods", owned("p", &uid));
-        assert_eq!(check(&one().whole()), Ok(()));
-        let two = one().put("r", "pods", owned("q", &uid)).whole();
+    fn violations_are_found() {
+        let builder = || LogBuilder::default().put("d", SETS, set(1, json!([])));
+        let uid = uid(&builder().build(), SETS, "d", "s");
+        let one = || builder().put("r", "pods", owned("p", &uid));
+        assert_eq!(check(&one().build()), Ok(()));
+        let two = one().put("r", "pods", owned("q", &uid)).build();
         assert!(check(&two).is_err_and(|found| found.contains("one of 2, 1 are wanted")));
-        let again = one().delete("a", "pods", "d", "p").put("r", "pods", owned("q", &uid)).whole();
+        let again = one().delete("a", "pods", "d", "p").put("r", "pods", owned("q", &uid)).build();
         assert_eq!(check(&again), Ok(()));
     }
 
@@ -218,11 +220,11 @@ mod tests {
     fn what_a_deployment_may_have_in_addition_bounds_its_sets() {
         let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "d", "name": "w"},
             "spec": {"replicas": 3, "strategy": {"rollingUpdate": {"maxSurge": "25%"}}}});
-        let story = || Story::default().put("a", DEPLOYMENTS, deployment.clone());
-        let uid = uid(&story().whole(), DEPLOYMENTS, "d", "w");
+        let builder = || LogBuilder::default().put("a", DEPLOYMENTS, deployment.clone());
+        let uid = uid(&builder().build(), DEPLOYMENTS, "d", "w");
         let owner = || owner("Deployment", "w", &uid);
-        assert_eq!(check(&story().put("d", SETS, set(4, owner())).whole()), Ok(()));
-        let more = story().put("d", SETS, set(5, owner())).whole();
+        assert_eq!(check(&builder().put("d", SETS, set(4, owner())).build()), Ok(()));
+        let more = builder().put("d", SETS, set(5, owner())).build();
         assert!(check(&more).is_err_and(|found| found.contains("replicas are 5, at most 4")));
     }
 
@@ -232,21 +234,21 @@ mod tests {
             json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "d", "name": "w"},
                 "spec": {"replicas": replicas, "strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": "25%"}}}})
         };
-        let start = || Story::default().put("a", DEPLOYMENTS, deployment(4));
-        let uid = uid(&start().whole(), DEPLOYMENTS, "d", "w");
+        let start = || LogBuilder::default().put("a", DEPLOYMENTS, deployment(4));
+        let uid = uid(&start().build(), DEPLOYMENTS, "d", "w");
         let sized = |replicas: u64, available: u64| {
             let mut set = set(replicas, owner("Deployment", "w", &uid));
             set["metadata"]["annotations"] = json!({"deployment.kubernetes.io/desired-replicas": "4"});
             set["status"]["availableReplicas"] = available.into();
             set
         };
-        let story = |available| start().put("d", SETS, sized(4, available));
-        assert_eq!(check(&story(4).put("d", SETS, sized(3, 4)).whole()), Ok(()));
-        let fewer = story(4).put("d", SETS, sized(2, 4)).whole();
+        let builder = |available| start().put("d", SETS, sized(4, available));
+        assert_eq!(check(&builder(4).put("d", SETS, sized(3, 4)).build()), Ok(()));
+        let fewer = builder(4).put("d", SETS, sized(2, 4)).build();
         assert!(check(&fewer).is_err_and(|found| found.contains("leaves 2 pods available of 4, 3 must be kept")));
-        // Those that are not available may go.
-        assert_eq!(check(&story(2).put("d", SETS, sized(2, 2)).whole()), Ok(()));
-        let scaled = story(4).put("a", DEPLOYMENTS, deployment(2)).put("d", SETS, sized(2, 4)).whole();
+        // Unavailable pods may be deleted.
+        assert_eq!(check(&builder(2).put("d", SETS, sized(2, 2)).build()), Ok(()));
+        let scaled = builder(4).put("a", DEPLOYMENTS, deployment(2)).put("d", SETS, sized(2, 4)).build();
         assert_eq!(check(&scaled), Ok(()));
     }
 }

@@ -1,5 +1,5 @@
-//! One state at each index: every member, at every moment and in every life, shows the fold of the committed log
-//! (state machine safety; a restart is a replay; a view is a fold).
+//! Every observed state of a member equals the fold of the committed log up to its index, also after restarts (Raft's
+//! state machine safety).
 use crate::evidence::log::LogEvidence;
 use std::collections::BTreeMap;
 
@@ -7,24 +7,24 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     let mut seen = BTreeMap::new();
     for sight in &evidence.history.observed_states {
         let state = (sight.revision, sight.hash);
-        let who = format!("member {} in life {} at {} ns", sight.member.0, sight.life, sight.time);
-        let before = seen.entry(sight.index).or_insert_with(|| (state, who.clone()));
+        let subject = format!("member {} in incarnation {} at {} ns", sight.member.0, sight.life, sight.time);
+        let before = seen.entry(sight.index).or_insert_with(|| (state, subject.clone()));
         if before.0 != state {
             return Err(format!(
-                "two states at index {}: {who} shows {state:?}, {} showed {:?}",
+                "two states at index {}: {subject} shows {state:?}, {} showed {:?}",
                 sight.index, before.1, before.0
             ));
         }
         if sight.index > evidence.reference.last {
             return Err(format!(
-                "{who} shows index {}, the committed log ends at {}",
+                "{subject} shows index {}, the committed log ends at {}",
                 sight.index, evidence.reference.last
             ));
         }
         let fold = evidence.reference.at(sight.index);
         if (fold.revision(), fold.hash()) != state {
             return Err(format!(
-                "{who} shows {state:?} at index {}, the log folds to {:?}",
+                "{subject} shows {state:?} at index {}, the log folds to {:?}",
                 sight.index,
                 (fold.revision(), fold.hash())
             ));
@@ -40,7 +40,7 @@ mod tests {
     use store::view::StateHash;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut differs = good.clone();

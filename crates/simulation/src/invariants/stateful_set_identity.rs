@@ -1,5 +1,5 @@
-//! At no moment do containers of two pods of one name run that a StatefulSet made, wherever they are and whoever can see them (Kubernetes'
-//! StatefulSets: at most one pod of each identity). A name is the key to a disk or a seat in a quorum: two holders would ruin it.
+//! Two StatefulSet pods with the same name never run at the same time, even during a partition. Applications depend on
+//! this, because the name identifies a volume or a member of a quorum.
 use crate::evidence::Evidence;
 use crate::world::clock::Nanos;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     }
     for (key, mut spans) in spans {
         spans.sort_unstable();
-        // Until when each pod of this name is known to run; `None`: to the end.
+        // The end time of each running pod with this name. `None` if it never stopped.
         let mut running: BTreeMap<&str, Option<Nanos>> = BTreeMap::new();
         for (from, to, uid) in spans {
             running.retain(|_, end| end.is_none_or(|end| end > from));
@@ -37,18 +37,18 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::adapters::machine::Life;
-    use crate::invariants::api_example::{Story, owner, pod, uid};
+    use crate::adapters::machine::ContainerRun;
+    use crate::invariants::api_example::{LogBuilder, owner, pod, uid};
     use crate::world::trace::Node;
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         let one = |kind: &str| {
             let mut pod = pod("db-0", "", 1);
             pod["metadata"]["ownerReferences"] = owner(kind, "db", "00000000-0000-8000-8000-000000000001");
             pod
         };
-        let life = |machine, uid: &str, from, to| Life {
+        let life = |machine, uid: &str, from, to| ContainerRun {
             machine: Node(machine),
             uid: uid.into(),
             container: "c".into(),
@@ -56,17 +56,17 @@ mod tests {
             to,
         };
         for (kind, found) in [(KIND, true), ("ReplicaSet", false)] {
-            let first = Story::default().put("s", "pods", one(kind));
-            let old = uid(&first.clone().whole(), "pods", "d", "db-0");
-            let mut whole = first.delete("n", "pods", "d", "db-0").put("s", "pods", one(kind)).whole();
-            let new = uid(&whole, "pods", "d", "db-0");
+            let first = LogBuilder::default().put("s", "pods", one(kind));
+            let old = uid(&first.clone().build(), "pods", "d", "db-0");
+            let mut evidence = first.delete("n", "pods", "d", "db-0").put("s", "pods", one(kind)).build();
+            let new = uid(&evidence, "pods", "d", "db-0");
             assert_ne!(old, new);
-            // One after the other, the first in two containers.
-            whole.lives = vec![life(1, &old, 1, Some(9)), life(1, &old, 2, Some(5)), life(2, &new, 9, None)];
-            assert_eq!(check(&whole), Ok(()));
-            // The node that was cut off ran the old one on.
-            whole.lives[1].to = None;
-            assert_eq!(check(&whole).is_err_and(|found| found.contains("db-0 began at 9")), found);
+            // The pods run one after the other. The first has two containers.
+            evidence.lives = vec![life(1, &old, 1, Some(9)), life(1, &old, 2, Some(5)), life(2, &new, 9, None)];
+            assert_eq!(check(&evidence), Ok(()));
+            // A partitioned node keeps running the old pod.
+            evidence.lives[1].to = None;
+            assert_eq!(check(&evidence).is_err_and(|found| found.contains("db-0 began at 9")), found);
         }
     }
 }

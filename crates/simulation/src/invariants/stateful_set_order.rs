@@ -1,5 +1,5 @@
-//! A StatefulSet that keeps an order makes a pod only when all of lower ordinals are ready, and takes one away only while no other is on its
-//! way out (Kubernetes' API: `spec.podManagementPolicy: OrderedReady`). Judged is each decision by the view that it was made on.
+//! A StatefulSet with `podManagementPolicy: OrderedReady` creates a pod only when all lower ordinals are ready, and
+//! deletes one only while no other is terminating. Each decision is checked against the view that it read.
 use crate::evidence::Evidence;
 use api::object::Object;
 use api::watch_event::{EventType, WatchEvent};
@@ -10,15 +10,15 @@ const ACTOR: &str = "system:controller:stateful_set";
 const SETS: &str = "statefulsets.apps";
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    for deed in evidence.commands.iter().filter(|deed| &*deed.actor == ACTOR) {
-        for event in deed.changes.iter().filter(|event| &*event.object.key.resource == "pods") {
-            one(&deed.read, event)?;
+    for command in evidence.commands.iter().filter(|command| &*command.actor == ACTOR) {
+        for event in command.changes.iter().filter(|event| &*event.object.key.resource == "pods") {
+            check_event(&command.read, event)?;
         }
     }
     Ok(())
 }
 
-fn one(view: &View, event: &WatchEvent) -> Result<(), String> {
+fn check_event(view: &View, event: &WatchEvent) -> Result<(), String> {
     let pod = event.before.as_ref().unwrap_or(&event.object);
     let Some(owner) = pod.facet.controller() else { return Ok(()) };
     let namespace = &*pod.key.namespace;
@@ -31,7 +31,7 @@ fn one(view: &View, event: &WatchEvent) -> Result<(), String> {
         let ready =
             |at: &u64| view.get("pods", namespace, &format!("{}-{at}", owner.name)).is_some_and(|pod| ready(pod));
         return match (start..ordinal).find(|at| !ready(at)) {
-            Some(at) => Err(format!("{key} is made at revision {revision}, and {}-{at} is not ready", owner.name)),
+            Some(at) => Err(format!("{key} is created at revision {revision}, but {}-{at} is not ready", owner.name)),
             None => Ok(()),
         };
     }
@@ -45,7 +45,7 @@ fn one(view: &View, event: &WatchEvent) -> Result<(), String> {
         other.facet.deleting.is_some() && other.facet.controller().is_some_and(|controller| controller.uid == owner.uid)
     };
     match view.list("pods", Some(namespace)).map(|other| &**other).find(ending) {
-        Some(other) => Err(format!("{key} is taken away at revision {revision}, and {} is not gone yet", other.key)),
+        Some(other) => Err(format!("{key} is deleted at revision {revision}, but {} is still terminating", other.key)),
         None => Ok(()),
     }
 }
@@ -59,15 +59,15 @@ fn ready(pod: &Object) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::{Story, owner, pod, uid};
+    use crate::invariants::api_example::{LogBuilder, owner, pod, uid};
     use serde_json::json;
 
-    fn story(policy: &str) -> (Story, String) {
+    fn builder(policy: &str) -> (LogBuilder, String) {
         let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"namespace": "d", "name": "db"},
             "spec": {"replicas": 3, "podManagementPolicy": policy}});
-        let story = Story::default().put("a", SETS, set);
-        let uid = uid(&story.clone().whole(), SETS, "d", "db");
-        (story, uid)
+        let builder = LogBuilder::default().put("a", SETS, set);
+        let uid = uid(&builder.clone().build(), SETS, "d", "db");
+        (builder, uid)
     }
 
     fn one(name: &str, uid: &str, ready: &str, ending: bool) -> Value {
@@ -81,20 +81,20 @@ mod tests {
     }
 
     #[test]
-    fn breaks_are_found() {
+    fn violations_are_found() {
         for (policy, breaks) in [("OrderedReady", true), ("Parallel", false)] {
-            let (begun, uid) = story(policy);
-            let put = |story: Story, name: &str, ready: &str, ending: bool| {
-                story.put(ACTOR, "pods", one(name, &uid, ready, ending))
+            let (begun, uid) = builder(policy);
+            let put = |builder: LogBuilder, name: &str, ready: &str, ending: bool| {
+                builder.put(ACTOR, "pods", one(name, &uid, ready, ending))
             };
             let two = |ready: &str| put(put(begun.clone(), "db-0", ready, false), "db-1", "True", false);
-            assert_eq!(check(&two("True").whole()), Ok(()));
-            let found = check(&two("False").whole());
+            assert_eq!(check(&two("True").build()), Ok(()));
+            let found = check(&two("False").build());
             assert_eq!(found.is_err_and(|found| found.contains("db-0 is not ready")), breaks, "{policy}");
             let ending = put(two("True"), "db-1", "True", true);
-            assert_eq!(check(&ending.clone().whole()), Ok(()));
-            let found = check(&put(ending, "db-0", "True", true).whole());
-            assert_eq!(found.is_err_and(|found| found.contains("is not gone yet")), breaks, "{policy}");
+            assert_eq!(check(&ending.clone().build()), Ok(()));
+            let found = check(&put(ending, "db-0", "True", true).build());
+            assert_eq!(found.is_err_and(|found| found.contains("is still terminating")), breaks, "{policy}");
         }
     }
 }

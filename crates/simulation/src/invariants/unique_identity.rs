@@ -1,6 +1,5 @@
-//! No uid is given twice, and no object changes its own (Kubernetes' API: `metadata.uid` is unique in time and space). No two Services have
-//! one address of the service network at a time, nor one port of the nodes, no two nodes one range of pod addresses, and no two pods that have
-//! not ended one port of one node (KEP-1880; kube-controller-manager's `--allocate-node-cidrs`; kube-scheduler's NodePorts).
+//! A uid is never reused or changed. At any time, each cluster IP (KEP-1880), node port, pod CIDR and host port of a
+//! node belongs to at most one object.
 use crate::evidence::Evidence;
 use api::object::Object;
 use api::object::key::Key;
@@ -9,32 +8,32 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let mut born = BTreeMap::new();
+    let mut created = BTreeMap::new();
     for event in &evidence.members.reference.events {
         let object = &event.object;
         if event.act == EventType::Added {
-            if let Some(before) = born.insert(object.uid.0, object.key.clone()) {
+            if let Some(before) = created.insert(object.uid.0, object.key.clone()) {
                 return Err(format!("{} and {before} have the uid {}", object.key, object.uid));
             }
         } else if event.before.as_ref().is_some_and(|before| before.uid != object.uid) {
             return Err(format!("{} changes its uid at revision {}", object.key, event.revision));
         }
     }
-    addresses(evidence)
+    check_addresses(evidence)
 }
 
-/// Whoever has an address or a port loses it before another gets it.
-fn addresses(evidence: &Evidence) -> Result<(), String> {
+/// Checks that an address or port is released before another object gets it.
+fn check_addresses(evidence: &Evidence) -> Result<(), String> {
     let mut held: BTreeMap<String, Key> = BTreeMap::new();
     for event in &evidence.members.reference.events {
-        for before in event.before.as_deref().map(taken).unwrap_or_default() {
+        for before in event.before.as_deref().map(allocations).unwrap_or_default() {
             held.remove(&before);
         }
         if event.act == EventType::Deleted {
             continue;
         }
         let key = event.object.key.clone();
-        for now in taken(&event.object) {
+        for now in allocations(&event.object) {
             if let Some(other) = held.insert(now.clone(), key.clone()).filter(|other| *other != key) {
                 return Err(format!("{key} has {now} at revision {}, which {other} still has", event.revision));
             }
@@ -43,8 +42,8 @@ fn addresses(evidence: &Evidence) -> Result<(), String> {
     Ok(())
 }
 
-/// What nobody else may have at the same time.
-fn taken(object: &Object) -> Vec<String> {
+/// Returns the addresses and ports that the object holds exclusively.
+fn allocations(object: &Object) -> Vec<String> {
     if !["services", "nodes", "pods"].contains(&&*object.key.resource) {
         return Vec::new();
     }
@@ -73,7 +72,7 @@ fn taken(object: &Object) -> Vec<String> {
     }
 }
 
-/// Numbers with their protocol, and the address if one is said.
+/// Formats each port with its protocol and its optional host IP.
 fn ports(of: &Value, member: &str) -> Vec<String> {
     let all = of["ports"].as_array().into_iter().flatten();
     let word = |port: &Value, member: &str| port[member].as_str().unwrap_or_default().to_owned();
@@ -88,18 +87,18 @@ fn ports(of: &Value, member: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::api_example::{Story, pod};
+    use crate::invariants::api_example::{LogBuilder, pod};
     use serde_json::json;
 
     #[test]
-    fn breaks_are_found() {
-        let story = Story::default().put("a", "pods", pod("p", "", 1)).put("a", "pods", pod("q", "", 1));
-        let mut whole = story.whole();
-        assert_eq!(check(&whole), Ok(()));
-        let mut again = (*whole.members.reference.events[0]).clone();
+    fn violations_are_found() {
+        let builder = LogBuilder::default().put("a", "pods", pod("p", "", 1)).put("a", "pods", pod("q", "", 1));
+        let mut evidence = builder.build();
+        assert_eq!(check(&evidence), Ok(()));
+        let mut again = (*evidence.members.reference.events[0]).clone();
         again.revision = api::revision::Revision(9);
-        whole.members.reference.events.push(std::sync::Arc::new(again));
-        assert!(check(&whole).is_err_and(|found| found.contains("have the uid")));
+        evidence.members.reference.events.push(std::sync::Arc::new(again));
+        assert!(check(&evidence).is_err_and(|found| found.contains("have the uid")));
     }
 
     #[test]
@@ -108,10 +107,10 @@ mod tests {
             json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "a"},
             "spec": {"clusterIP": "10.96.0.9"}})
         };
-        let one = Story::default().put("a", "services", service("s"));
+        let one = LogBuilder::default().put("a", "services", service("s"));
         let after = one.clone().delete("a", "services", "a", "s").put("a", "services", service("t"));
-        assert_eq!(check(&after.whole()), Ok(()));
-        let twice = one.put("a", "services", service("t")).whole();
+        assert_eq!(check(&after.build()), Ok(()));
+        let twice = one.put("a", "services", service("t")).build();
         assert!(check(&twice).is_err_and(|found| found.contains("10.96.0.9")));
     }
 
@@ -121,18 +120,18 @@ mod tests {
             json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "a"},
             "spec": {"ports": [{"port": 80, "nodePort": 30_080, "protocol": protocol}]}})
         };
-        let one = Story::default().put("a", "services", service("s", "TCP"));
-        assert_eq!(check(&one.clone().put("a", "services", service("t", "UDP")).whole()), Ok(()));
-        let twice = one.put("a", "services", service("t", "TCP")).whole();
+        let one = LogBuilder::default().put("a", "services", service("s", "TCP"));
+        assert_eq!(check(&one.clone().put("a", "services", service("t", "UDP")).build()), Ok(()));
+        let twice = one.put("a", "services", service("t", "TCP")).build();
         assert!(check(&twice).is_err_and(|found| found.contains("port 30080/TCP of all nodes")));
         let pod = |name: &str, node: &str| {
             let mut pod = pod(name, node, 1);
             pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 8_080}]);
             pod
         };
-        let one = Story::default().put("a", "pods", pod("p", "n1"));
-        assert_eq!(check(&one.clone().put("a", "pods", pod("q", "n2")).whole()), Ok(()));
-        let twice = one.put("a", "pods", pod("q", "n1")).whole();
+        let one = LogBuilder::default().put("a", "pods", pod("p", "n1"));
+        assert_eq!(check(&one.clone().put("a", "pods", pod("q", "n2")).build()), Ok(()));
+        let twice = one.put("a", "pods", pod("q", "n1")).build();
         assert!(check(&twice).is_err_and(|found| found.contains("port 8080/TCP of node n1")));
     }
 }

@@ -100,7 +100,7 @@ fn containers(run: &Run) -> Vec<Value> {
         .filter(|event| &*event.object.key.resource == "pods")
         .map(|event| (event.object.uid.to_string(), event.object.key.to_string()))
         .collect();
-    let bar = |life: &crate::adapters::machine::Life| {
+    let bar = |life: &crate::adapters::machine::ContainerRun| {
         let pod = pods.get(&life.uid).map_or(life.uid.as_str(), String::as_str);
         let to = life.to.unwrap_or(run.time);
         json!({"who": name(life.machine), "what": format!("{pod} {}", life.container), "from": seconds(life.from), "to": seconds(to)})

@@ -7,7 +7,7 @@ use crate::adapters::machine::FailureRates;
 use crate::faults;
 use crate::workloads;
 use crate::world::Order;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 
 /// Seeds per thousand that use real QUIC. It costs a few times as much as simulated sessions.
 const QUIC: u64 = 100;
@@ -24,14 +24,14 @@ impl Scenario {
     pub fn drawn(seed: u64, settings: &ScenarioFile) -> Self {
         let size = settings.size;
         // The name of a stream determines its numbers, so these names cannot change.
-        let mut random = Stream::new(seed, "whole");
+        let mut random = RandomStream::new(seed, "whole");
         let drawn = Self {
             seed,
             size,
             clocks: draw_clocks(&mut random, size),
             failure_rates: draw_failure_rates(&mut random),
             order: *random.pick(&[Order::Fifo, Order::Random]),
-            sessions: if Stream::new(seed, "whole sessions").chance(QUIC) {
+            sessions: if RandomStream::new(seed, "whole sessions").chance(QUIC) {
                 SessionKind::Quic
             } else {
                 SessionKind::Simulated
@@ -44,11 +44,11 @@ impl Scenario {
             segment_bytes: *random.pick(&[16 << 10, 256 << 10]),
             keep_bytes: *random.pick(&[None, None, Some(64 << 10)]),
             ring_events: *random.pick(&[store::limits::RING_EVENTS_MAX, 64]),
-            checkpoint_entries: *Stream::new(seed, "whole checkpoints").pick(&[100, 1_000, 20_000]),
-            client_groups: draw_client_groups(&mut Stream::new(seed, "whole crews")),
+            checkpoint_entries: *RandomStream::new(seed, "whole checkpoints").pick(&[100, 1_000, 20_000]),
+            client_groups: draw_client_groups(&mut RandomStream::new(seed, "whole crews")),
             from: None,
             expected: Vec::new(),
-            plan: faults::draw(&mut Stream::new(seed, "whole plan"), size, &settings.faults),
+            plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &settings.faults),
         };
         settings.apply_to(if size.members_only() { for_members_only(drawn) } else { drawn })
     }
@@ -56,7 +56,7 @@ impl Scenario {
 
 /// Selects the workload `log`, with wider ranges of latency and clock error and with smaller segments.
 fn for_members_only(scenario: Scenario) -> Scenario {
-    let mut random = Stream::new(scenario.seed, "members only");
+    let mut random = RandomStream::new(scenario.seed, "members only");
     Scenario {
         client_groups: vec![ClientGroup { workload: LOG_WORKLOAD.into(), count: *random.pick(&[2, 3, 4, 5]) }],
         pause: *random.pick(&[100, 300, 1_000]),
@@ -70,7 +70,7 @@ fn for_members_only(scenario: Scenario) -> Scenario {
     }
 }
 
-fn draw_clocks(random: &mut Stream, size: Size) -> Vec<(i32, i64)> {
+fn draw_clocks(random: &mut RandomStream, size: Size) -> Vec<(i32, i64)> {
     let drifts = random.chance(500);
     let mut one = |_| {
         let drift = i32::try_from(random.below(1_000)).unwrap_or(0) - 500;
@@ -80,7 +80,7 @@ fn draw_clocks(random: &mut Stream, size: Size) -> Vec<(i32, i64)> {
     (0..size.members + size.nodes).map(&mut one).collect()
 }
 
-fn draw_failure_rates(random: &mut Stream) -> FailureRates {
+fn draw_failure_rates(random: &mut RandomStream) -> FailureRates {
     let troubled = random.chance(600);
     FailureRates {
         pull_millis: *random.pick(&[50, 500, 4_000]),
@@ -91,9 +91,9 @@ fn draw_failure_rates(random: &mut Stream) -> FailureRates {
 }
 
 /// Every seed has the workload `rollouts` and a random subset of the other API workloads.
-fn draw_client_groups(random: &mut Stream) -> Vec<ClientGroup> {
-    let one = |random: &mut Stream, work: &workloads::Work| {
-        let count = u16::try_from(random.between(1, u64::from(work.most))).unwrap_or(1);
+fn draw_client_groups(random: &mut RandomStream) -> Vec<ClientGroup> {
+    let one = |random: &mut RandomStream, work: &workloads::Workload| {
+        let count = u16::try_from(random.between(1, u64::from(work.clients_max))).unwrap_or(1);
         (work.name == workloads::ALWAYS || random.chance(250))
             .then(|| ClientGroup { workload: work.name.to_owned(), count })
     };

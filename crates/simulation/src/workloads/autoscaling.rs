@@ -1,21 +1,21 @@
-//! Clients that are autoscalers outside, as HorizontalPodAutoscalers and KEDA are: each reads the scale of a Deployment and how many of its
-//! pods are ready, and writes the scale that a load asks for, under the version read. The load goes up and down.
+//! Clients that act as external autoscalers, like KEDA. Each reads a Deployment's scale and ready pods, then updates
+//! the scale for a random load, conditional on the `resourceVersion`.
 use super::rollouts::DEPLOYMENTS;
-use super::worker::{NAMESPACES, Work, Worker, items};
+use super::worker::{NAMESPACES, Workload, WorkloadClient, items};
 use serde_json::Value;
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "autoscaling",
-    says: "read the scale of a Deployment and its ready pods, and write the scale that a load asks for, up or down",
-    most: 2,
+    description: "read a Deployment's scale and ready pods, then scale it up or down for a random load",
+    clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
 
-/// Most that a load asks for, and that is added or taken away at once.
+/// The maximum replica count, and the maximum change in one step.
 const REPLICAS_MAX: u64 = 5;
 const STEP: u64 = 3;
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     let namespace = *worker.random.pick(&NAMESPACES);
     let name = *worker.random.pick(&DEPLOYMENTS);
     let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/{name}/scale");
@@ -27,7 +27,7 @@ async fn act(worker: &mut Worker) {
         conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
     };
     let (now, ready) = (scale["spec"]["replicas"].as_u64().unwrap_or(0), items(&pods).filter(ready).count() as u64);
-    // A load that all ready pods carry together, and that never needs none.
+    // The load is the number of replicas needed, at least one.
     let load = worker.random.between(1, REPLICAS_MAX);
     let wanted = if ready < now { now } else { load.clamp(now.saturating_sub(STEP).max(1), now + STEP) };
     if wanted != now {

@@ -1,11 +1,11 @@
-//! Clients that evict pods of one Deployment, all at once, under a PodDisruptionBudget which they change, while it is scaled.
-use super::worker::{Work, Worker, items, name};
+//! Clients that concurrently evict the pods of one Deployment, scale it, and change its PodDisruptionBudget.
+use super::worker::{Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "budgets",
-    says: "evict the pods of one Deployment under a PodDisruptionBudget, scale it and change the budget",
-    most: 3,
+    description: "evict the pods of one Deployment under a PodDisruptionBudget, scale it and change the budget",
+    clients_max: 3,
     act: |worker| Box::pin(act(worker)),
 };
 
@@ -13,7 +13,7 @@ const PODS: &str = "/api/v1/namespaces/budgets/pods";
 const SETS: &str = "/apis/apps/v1/namespaces/budgets/deployments";
 const BUDGETS: &str = "/apis/policy/v1/namespaces/budgets/poddisruptionbudgets";
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     match worker.random.below(20) {
         0..=13 => evict(worker).await,
         14..=15 => {
@@ -38,12 +38,12 @@ async fn act(worker: &mut Worker) {
     }
 }
 
-/// Evicts one of the pods; if there are none, sees to it that there will be.
-async fn evict(worker: &mut Worker) {
+/// Evicts a random pod, or creates the Deployment and its budget if there are no pods.
+async fn evict(worker: &mut WorkloadClient) {
     let Some((200, list)) = worker.ask("GET", PODS, Value::Null).await else { return };
     let names: Vec<&str> = items(&list).map(name).collect();
     if names.is_empty() {
-        return found(worker).await;
+        return set_up(worker).await;
     }
     let name = worker.random.pick(&names).to_owned();
     let meta = json!({"name": name, "namespace": "budgets"});
@@ -51,7 +51,7 @@ async fn evict(worker: &mut Worker) {
     worker.ask("POST", &format!("{PODS}/{name}/eviction"), body).await;
 }
 
-async fn found(worker: &mut Worker) {
+async fn set_up(worker: &mut WorkloadClient) {
     worker.namespace("budgets").await;
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
         "resources": {"requests": {"cpu": format!("{}m", worker.pod_millis)}}});

@@ -1,16 +1,16 @@
-//! Clients that count up in a ConfigMap by reading, adding one and writing back under the version they read: what every operator does. A
-//! lost update, or one made twice, shows in the count.
-use super::worker::{COUNTER, Work, Worker};
+//! Clients that increment a counter in a ConfigMap by read-modify-write with a `resourceVersion`. The count exposes
+//! lost and duplicated updates.
+use super::worker::{COUNTER, Workload, WorkloadClient};
 use serde_json::{Value, json};
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "counters",
-    says: "count up in the same ConfigMap: read, add one, write under the version read",
-    most: 4,
+    description: "increment a counter in one ConfigMap with optimistic concurrency",
+    clients_max: 4,
     act: |worker| Box::pin(act(worker)),
 };
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     let (_, namespace, name) = COUNTER;
     let all = format!("/api/v1/namespaces/{namespace}/configmaps");
     let one = format!("{all}/{name}");
@@ -25,7 +25,7 @@ async fn act(worker: &mut Worker) {
         Some((200, mut object)) => {
             let count: u64 = object["data"]["count"].as_str().and_then(|count| count.parse().ok()).unwrap_or(0);
             object["data"]["count"] = (count + 1).to_string().into();
-            // Who wrote last, so that two writes of the same count would differ.
+            // Record the writer, so that two writes of the same count differ.
             object["data"]["by"] = worker.number.to_string().into();
             worker.ask("PUT", &one, object).await;
         }

@@ -1,18 +1,18 @@
-//! Clients that define a kind of their own, change its schema, make objects of it and take the kind away, all at once.
-use super::worker::{COUNTER, Work, Worker};
+//! Clients that concurrently create, change and delete a CustomResourceDefinition and its objects.
+use super::worker::{COUNTER, Workload, WorkloadClient};
 use serde_json::{Value, json};
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "definitions",
-    says: "define a kind, change its schema, make objects of it and take it away under load",
-    most: 2,
+    description: "create, change and delete a CustomResourceDefinition and its objects concurrently",
+    clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const NAME: &str = "sails.sim.rutter.dev";
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     let (_, namespace, _) = COUNTER;
     let sails = format!("/apis/sim.rutter.dev/v1/namespaces/{namespace}/sails");
     let one = format!("{sails}/s{}", worker.random.below(3));

@@ -1,21 +1,21 @@
-//! Clients that drain a node as kubectl does: cordon it, evict what runs there, wait a little, and open it again. Or they delete it, and
-//! its machine joins anew under the old name.
-use super::worker::{Work, Worker, items, name};
+//! Clients that drain a node as kubectl does: cordon it and evict its pods. Then they uncordon it, or delete it so that
+//! its machine joins again under the same name.
+use super::worker::{Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "drain",
-    says: "cordon a node, evict its pods through the API, open it again or delete it",
-    most: 1,
+    description: "cordon a node, evict its pods through the API, then uncordon or delete it",
+    clients_max: 1,
     act: |worker| Box::pin(act(worker)),
 };
 
-/// How often it is looked whether a node is empty, and the pause between.
-const LOOKS: u32 = 8;
-const LOOK: Duration = Duration::from_secs(1);
+/// The number of checks whether a node is empty, and the interval between them.
+const CHECKS_MAX: u32 = 8;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     if worker.nodes == 0 {
         return;
     }
@@ -31,19 +31,19 @@ async fn act(worker: &mut Worker) {
             worker.ask("POST", &format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction"), body).await;
         }
     }
-    if worker.random.chance(300) && empties(worker, &path).await {
+    if worker.random.chance(300) && wait_until_empty(worker, &path).await {
         worker.ask("DELETE", &format!("/api/v1/nodes/n{node}"), Value::Null).await;
     } else {
         worker.cordon(node, false).await;
     }
 }
 
-/// Whether no pod is left there within a while: who deletes a Node says that nothing runs on its machine any more.
-async fn empties(worker: &mut Worker, path: &str) -> bool {
-    for _ in 0..LOOKS {
+/// Waits a limited time for the node to become empty. Deleting a Node is safe only if nothing runs on it.
+async fn wait_until_empty(worker: &mut WorkloadClient, path: &str) -> bool {
+    for _ in 0..CHECKS_MAX {
         match worker.ask("GET", path, Value::Null).await {
             Some((200, list)) if items(&list).next().is_none() => return true,
-            _ => rt::sleep(LOOK).await,
+            _ => rt::sleep(CHECK_INTERVAL).await,
         }
     }
     false

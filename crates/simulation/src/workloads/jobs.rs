@@ -1,19 +1,19 @@
-//! Clients that make, suspend, change and delete Jobs, and delete their pods: those that work and those that have succeeded.
-use super::worker::{NAMESPACES, Work, Worker, items, name};
+//! Clients that create, suspend, change and delete Jobs, and delete their active and finished pods.
+use super::worker::{NAMESPACES, Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "jobs",
-    says: "make, suspend, change and delete Jobs of all kinds; delete their pods, before and after they have ended",
-    most: 3,
+    description: "create, suspend, change and delete Jobs; delete their active and finished pods",
+    clients_max: 3,
     act: |worker| Box::pin(act(worker)),
 };
 
 const JOBS: [&str; 3] = ["work0", "work1", SERVES];
-/// Its pods run until they are ended.
+/// The Job whose pods run until they are deleted.
 const SERVES: &str = "serve";
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     let namespace = *worker.random.pick(&NAMESPACES);
     let job = *worker.random.pick(&JOBS);
     let all = format!("/apis/batch/v1/namespaces/{namespace}/jobs");
@@ -33,9 +33,9 @@ async fn act(worker: &mut Worker) {
             let parallelism = worker.random.below(4);
             worker.ask("PATCH", &one, json!({"spec": {"parallelism": parallelism}})).await;
         }
-        60..=79 => end_pod(worker, namespace, job).await,
+        60..=79 => delete_pod(worker, namespace, job).await,
         80..=91 => {
-            // What serves must not be left behind by nobody: there would be more and more of it.
+            // Orphaned pods that never finish would accumulate.
             let orphans = job != SERVES && worker.random.chance(200);
             let policy = if orphans { "Orphan" } else { *worker.random.pick(&["Background", "Foreground"]) };
             worker.ask("DELETE", &one, json!({"kind": "DeleteOptions", "propagationPolicy": policy})).await;
@@ -45,7 +45,7 @@ async fn act(worker: &mut Worker) {
 }
 
 /// A Job whose pods succeed, fail, or do either, after a while.
-fn body(worker: &mut Worker, name: &str) -> Value {
+fn body(worker: &mut WorkloadClient, name: &str) -> Value {
     let random = &mut worker.random;
     let millis = random.below(4_000).to_string();
     let (command, never) = match random.below(10) {
@@ -74,7 +74,7 @@ fn body(worker: &mut Worker, name: &str) -> Value {
         spec["suspend"] = true.into();
     }
     let grace = random.below(10);
-    // Beside what is rolled out half a pod's share is left for each.
+    // The other workloads leave capacity for half the usual request.
     let cpu = format!("{}m", worker.pod_millis.div_ceil(2));
     let container = json!({"name": "c", "image": "registry.example/work:1", "command": command,
         "resources": {"requests": {"cpu": cpu}}});
@@ -84,7 +84,7 @@ fn body(worker: &mut Worker, name: &str) -> Value {
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec})
 }
 
-async fn end_pod(worker: &mut Worker, namespace: &str, job: &str) {
+async fn delete_pod(worker: &mut WorkloadClient, namespace: &str, job: &str) {
     let path = format!("/api/v1/namespaces/{namespace}/pods");
     let Some((200, list)) = worker.ask("GET", &format!("{path}?labelSelector=job-name%3D{job}"), Value::Null).await
     else {

@@ -1,16 +1,16 @@
-//! Clients that elect a leader among themselves by a Lease, as client-go does: each renews what it holds, and takes what has not been
-//! renewed, by its own observation and its own clock.
-use super::worker::{LEASE, Work, Worker};
+//! Clients that elect a leader with a Lease, as client-go does. The holder renews it, and the others sometimes take it
+//! over.
+use super::worker::{LEASE, Workload, WorkloadClient};
 use serde_json::{Value, json};
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "leases",
-    says: "elect a leader by a Lease, renew it, and take it over when it was not renewed",
-    most: 4,
+    description: "elect a leader by a Lease, renew it, and take it over when it was not renewed",
+    clients_max: 4,
     act: |worker| Box::pin(act(worker)),
 };
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     let (_, namespace, name) = LEASE;
     let all = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases");
     let one = format!("{all}/{name}");
@@ -25,7 +25,7 @@ async fn act(worker: &mut Worker) {
         }
         Some((200, mut lease)) => {
             let mine = lease["spec"]["holderIdentity"] == me.as_str();
-            // Whether it has expired is each one's own observation; a coin stands for it, so that takers often collide.
+            // A random draw replaces the expiry check, so that takeovers often conflict.
             if !mine && !worker.random.chance(200) {
                 return;
             }
@@ -34,7 +34,7 @@ async fn act(worker: &mut Worker) {
                 lease["spec"]["leaseTransitions"] = (transitions + 1).into();
                 lease["spec"]["holderIdentity"] = me.into();
             }
-            // Anything that renews will do: what counts is that it is written under the version read.
+            // Any change serves as a renewal. Only the condition on the `resourceVersion` matters.
             lease["spec"]["leaseDurationSeconds"] = worker.random.between(2, 9).into();
             worker.ask("PUT", &one, lease).await;
         }

@@ -1,18 +1,18 @@
-//! Clients that list everything again and again, some page by page: what many clients do at once when a server comes back.
-use super::worker::{Work, Worker};
+//! Clients that list repeatedly, with and without pagination, as many clients do after a server restart.
+use super::worker::{Workload, WorkloadClient};
 use serde_json::Value;
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "lists",
-    says: "list pods, Deployments, ConfigMaps and nodes in a row, whole or in pages",
-    most: 3,
+    description: "list pods, Deployments, ConfigMaps and nodes in a row, whole or in pages",
+    clients_max: 3,
     act: |worker| Box::pin(act(worker)),
 };
 
 const PATHS: [&str; 4] = ["/api/v1/pods", "/apis/apps/v1/deployments", "/api/v1/configmaps", "/api/v1/nodes"];
 const PAGES_MAX: u32 = 20;
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     for path in PATHS {
         if worker.random.chance(500) {
             worker.ask("GET", path, Value::Null).await;

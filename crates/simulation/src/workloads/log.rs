@@ -1,18 +1,18 @@
 //! Clients that bypass the API. They create, update, delete and read a few shared keys straight in the log, with and
 //! without revision conditions. Unconditional writes reveal consensus bugs that the API's conditions hide.
-use super::worker::{Work, Worker};
+use super::worker::{Workload, WorkloadClient};
 use crate::evidence::log_calls::LogOperation;
 use crate::harness::log_client::{LogClient, RESOURCE, body};
 use crate::scenario::LOG_WORKLOAD;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use api::command::{Change, CommandId, Condition, Write};
 use api::object::key::Key;
 use serde_json::json;
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: LOG_WORKLOAD,
-    says: "write, read and watch a few keys straight in the log, without the API; drawn only for clusters without nodes",
-    most: 5,
+    description: "write, read and watch a few keys straight in the log, without the API; drawn only for clusters without nodes",
+    clients_max: 5,
     act: |worker| Box::pin(call_once_or_burst(worker)),
 };
 
@@ -36,14 +36,14 @@ pub(crate) async fn probe(client: &mut LogClient) -> bool {
     client.submit(id, vec![Write { change: Change::Put(body(&key, id)), key, condition: Condition::Absent }]).await
 }
 
-async fn call_once_or_burst(worker: &mut Worker) {
+async fn call_once_or_burst(worker: &mut WorkloadClient) {
     let calls = if worker.random.chance(100) { worker.random.between(2, 10) } else { 1 };
     for _ in 0..calls {
         call(&mut worker.log, &mut worker.random).await;
     }
 }
 
-async fn call(client: &mut LogClient, random: &mut Stream) {
+async fn call(client: &mut LogClient, random: &mut RandomStream) {
     let key = draw_key(random);
     if random.chance(300) {
         client.call(LogOperation::Read(key)).await;
@@ -69,7 +69,7 @@ async fn call(client: &mut LogClient, random: &mut Stream) {
 }
 
 /// Prefers low numbers, so that clients often conflict.
-fn draw_key(random: &mut Stream) -> Key {
+fn draw_key(random: &mut RandomStream) -> Key {
     let limit = random.between(2, KEYS);
     let number = random.below(limit);
     Key::new(RESOURCE, NAMESPACES[usize::from(number % 3 != 0)], &format!("k{number}"))

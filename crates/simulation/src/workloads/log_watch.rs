@@ -5,7 +5,7 @@ use crate::evidence::log_calls::{LogWatch, Recorder};
 use crate::harness::log_client::RESOURCE;
 use crate::harness::log_endpoint::{LogEndpoints, LogRequest, LogResponse};
 use crate::world::World;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use api::revision::Revision;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(crate) struct LogWatcher {
     node: Node,
     endpoints: LogEndpoints,
     recorder: Recorder,
-    random: Stream,
+    random: RandomStream,
 }
 
 impl LogWatcher {

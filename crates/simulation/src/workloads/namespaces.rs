@@ -1,18 +1,18 @@
-//! Clients that make namespaces, fill them, and end them, some with a finalizer in the way that they take off later.
-use super::worker::{Work, Worker, items, name};
+//! Clients that create, fill and delete namespaces. Some objects have a finalizer, which the clients remove later.
+use super::worker::{Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "namespaces",
-    says: "make namespaces, fill them with small objects, end them with finalizers in the way",
-    most: 2,
+    description: "create namespaces, fill them with small objects, and delete them while finalizers block some objects",
+    clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
 
-const PLACES: [&str; 3] = ["c0", "c1", "c2"];
+const NAMESPACES: [&str; 3] = ["c0", "c1", "c2"];
 
-async fn act(worker: &mut Worker) {
-    let place = *worker.random.pick(&PLACES);
+async fn act(worker: &mut WorkloadClient) {
+    let place = *worker.random.pick(&NAMESPACES);
     let maps = format!("/api/v1/namespaces/{place}/configmaps");
     match worker.random.below(10) {
         0..=1 => _ = worker.namespace(place).await,
@@ -27,12 +27,12 @@ async fn act(worker: &mut Worker) {
             }
         }
         7 => _ = worker.ask("DELETE", &format!("/api/v1/namespaces/{place}"), Value::Null).await,
-        _ => release(worker, &maps).await,
+        _ => remove_finalizers(worker, &maps).await,
     }
 }
 
-/// Takes the finalizers off all that is there: at the end nothing may wait for one.
-async fn release(worker: &mut Worker, maps: &str) {
+/// Removes the finalizers from all ConfigMaps at the path `maps`.
+async fn remove_finalizers(worker: &mut WorkloadClient, maps: &str) {
     let Some((200, list)) = worker.ask("GET", maps, Value::Null).await else { return };
     let held = items(&list).filter(|object| object["metadata"]["finalizers"].is_array());
     for name in held.map(name).map(str::to_owned).collect::<Vec<_>>() {
@@ -40,11 +40,11 @@ async fn release(worker: &mut Worker, maps: &str) {
     }
 }
 
-/// When all is calm: nothing is held any more. True if it could be seen to.
-pub(super) async fn let_go(worker: &mut Worker) -> bool {
-    for place in PLACES {
+/// Removes all finalizers in the recovery phase, so that the cluster can converge. Returns true when none is left.
+pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
+    for place in NAMESPACES {
         let maps = format!("/api/v1/namespaces/{place}/configmaps");
-        release(worker, &maps).await;
+        remove_finalizers(worker, &maps).await;
         let Some((200, list)) = worker.ask("GET", &maps, Value::Null).await else { return false };
         if items(&list).any(|object| object["metadata"]["finalizers"].is_array()) {
             return false;

@@ -1,11 +1,12 @@
-//! Clients that make, scale, roll and delete Deployments, Services and namespaces, delete pods, and cordon nodes.
-use super::worker::{NAMESPACES, Work, Worker, items, name};
+//! Clients that create, scale, roll out and delete Deployments, create and delete Services and namespaces, delete pods,
+//! and cordon nodes.
+use super::worker::{NAMESPACES, Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "rollouts",
-    says: "make, scale, roll out and delete Deployments, Services and namespaces; delete pods; cordon nodes",
-    most: 3,
+    description: "create, scale, roll out and delete Deployments, Services and namespaces; delete pods; cordon nodes",
+    clients_max: 3,
     act: |worker| Box::pin(act(worker)),
 };
 
@@ -13,7 +14,7 @@ pub(super) const DEPLOYMENTS: [&str; 2] = ["web0", "web1"];
 const REPLICAS_MAX: u64 = 5;
 const POLICIES: [&str; 3] = ["Background", "Foreground", "Orphan"];
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     let namespace = *worker.random.pick(&NAMESPACES);
     let name = *worker.random.pick(&DEPLOYMENTS);
     let all = format!("/apis/apps/v1/namespaces/{namespace}/deployments");
@@ -23,7 +24,7 @@ async fn act(worker: &mut Worker) {
         10..=12 => _ = worker.ask("DELETE", &format!("/api/v1/namespaces/{namespace}"), Value::Null).await,
         13..=39 => {
             let replicas = worker.random.below(REPLICAS_MAX + 1);
-            if make(worker, namespace, name, replicas).await == Some(404) {
+            if create(worker, namespace, name, replicas).await == Some(404) {
                 worker.namespace(namespace).await;
             }
         }
@@ -40,7 +41,7 @@ async fn act(worker: &mut Worker) {
             let policy = *worker.random.pick(&POLICIES);
             worker.ask("DELETE", &one, json!({"kind": "DeleteOptions", "propagationPolicy": policy})).await;
         }
-        80..=87 => end_pod(worker, namespace).await,
+        80..=87 => delete_pod(worker, namespace).await,
         88..=92 => service(worker, namespace, name).await,
         93..=96 => {
             let (node, closed) = (worker.random.between(1, worker.nodes), worker.random.chance(500));
@@ -50,12 +51,12 @@ async fn act(worker: &mut Worker) {
     }
 }
 
-/// Makes what must run when all is calm.
-pub(super) async fn something(worker: &mut Worker) -> Option<u16> {
-    make(worker, NAMESPACES[0], DEPLOYMENTS[0], 3).await
+/// Creates a Deployment that must run after the recovery phase.
+pub(super) async fn create_final_deployment(worker: &mut WorkloadClient) -> Option<u16> {
+    create(worker, NAMESPACES[0], DEPLOYMENTS[0], 3).await
 }
 
-async fn make(worker: &mut Worker, namespace: &str, name: &str, replicas: u64) -> Option<u16> {
+async fn create(worker: &mut WorkloadClient, namespace: &str, name: &str, replicas: u64) -> Option<u16> {
     let surge = *worker.random.pick(&["0", "25%", "100%"]);
     let strategy = match worker.random.below(10) {
         0 => json!({"type": "Recreate"}),
@@ -75,8 +76,8 @@ async fn make(worker: &mut Worker, namespace: &str, name: &str, replicas: u64) -
     Some(worker.ask("POST", &path, body).await?.0)
 }
 
-/// Makes a Service of a Deployment's pods, or takes it away.
-async fn service(worker: &mut Worker, namespace: &str, name: &str) {
+/// Creates or deletes the Service of a Deployment.
+async fn service(worker: &mut WorkloadClient, namespace: &str, name: &str) {
     let all = format!("/api/v1/namespaces/{namespace}/services");
     if worker.random.chance(300) {
         worker.ask("DELETE", &format!("{all}/{name}"), Value::Null).await;
@@ -88,7 +89,7 @@ async fn service(worker: &mut Worker, namespace: &str, name: &str) {
     worker.ask("POST", &all, body).await;
 }
 
-async fn end_pod(worker: &mut Worker, namespace: &str) {
+async fn delete_pod(worker: &mut WorkloadClient, namespace: &str) {
     let path = format!("/api/v1/namespaces/{namespace}/pods");
     let Some((200, list)) = worker.ask("GET", &path, Value::Null).await else { return };
     let names: Vec<&str> = items(&list).map(name).collect();

@@ -1,22 +1,22 @@
-//! Clients that make, scale, roll out, roll back and delete StatefulSets, and delete their pods: names that come again and again. Their pods
-//! have no claims, for nobody binds those here.
-use super::worker::{NAMESPACES, Work, Worker, items};
+//! Clients that create, scale, roll out, roll back and delete StatefulSets, and delete their pods, so that pod names
+//! are often reused. The pods have no claims, because nothing would bind them.
+use super::worker::{NAMESPACES, Workload, WorkloadClient, items};
 use serde_json::{Value, json};
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "sets",
-    says: "make, scale, roll out, roll back and delete StatefulSets; delete their pods",
-    most: 2,
+    description: "create, scale, roll out, roll back and delete StatefulSets; delete their pods",
+    clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
 
 const SETS: [&str; 2] = ["db0", "db1"];
-/// Ordinals are below their sum.
+/// All ordinals are below `REPLICAS_MAX + START_MAX`.
 const REPLICAS_MAX: u64 = 3;
 const START_MAX: u64 = 1;
 const POLICIES: [&str; 3] = ["Background", "Foreground", "Orphan"];
 
-async fn act(worker: &mut Worker) {
+async fn act(worker: &mut WorkloadClient) {
     let namespace = *worker.random.pick(&NAMESPACES);
     let name = *worker.random.pick(&SETS);
     let all = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets");
@@ -24,7 +24,7 @@ async fn act(worker: &mut Worker) {
     match worker.random.below(100) {
         0..=1 => _ = worker.ask("DELETE", &format!("/api/v1/namespaces/{namespace}"), Value::Null).await,
         2..=26 => {
-            if make(worker, &all, name).await == Some(404) {
+            if create(worker, &all, name).await == Some(404) {
                 worker.namespace(namespace).await;
             }
         }
@@ -59,7 +59,7 @@ async fn act(worker: &mut Worker) {
     }
 }
 
-fn strategy(worker: &mut Worker) -> Value {
+fn strategy(worker: &mut WorkloadClient) -> Value {
     match worker.random.below(6) {
         0 => json!({"type": "OnDelete", "rollingUpdate": null}),
         1 => json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}),
@@ -67,8 +67,8 @@ fn strategy(worker: &mut Worker) -> Value {
     }
 }
 
-async fn make(worker: &mut Worker, all: &str, name: &str) -> Option<u16> {
-    // The Service that gives its pods their names.
+async fn create(worker: &mut WorkloadClient, all: &str, name: &str) -> Option<u16> {
+    // The headless Service that gives the pods their DNS names.
     let services = all.replace("/apis/apps/v1/", "/api/v1/").replace("/statefulsets", "/services");
     let spec = json!({"clusterIP": "None", "selector": {"app": name}, "ports": [{"name": "db", "port": 5432}]});
     worker.ask("POST", &services, json!({"metadata": {"name": name}, "spec": spec})).await;
@@ -87,7 +87,7 @@ async fn make(worker: &mut Worker, all: &str, name: &str) -> Option<u16> {
 }
 
 /// Puts the template of some revision back, as `kubectl rollout undo` does.
-async fn roll_back(worker: &mut Worker, namespace: &str, name: &str, one: &str) {
+async fn roll_back(worker: &mut WorkloadClient, namespace: &str, name: &str, one: &str) {
     let path = format!("/apis/apps/v1/namespaces/{namespace}/controllerrevisions?labelSelector=app%3D{name}");
     let Some((200, list)) = worker.ask("GET", &path, Value::Null).await else { return };
     let revisions: Vec<&Value> = items(&list).collect();

@@ -1,11 +1,11 @@
-//! What all kinds of work share: the client that does it, and the shape of a kind. It knows none of them.
+//! The interface of a workload, and the client that runs one.
 use crate::evidence::{ApiWatch, ApiWatches};
 use crate::harness::Harness;
 use crate::harness::api_client::{ApiClient, ApiRequest, ApiResponse};
 use crate::harness::log_client::LogClient;
 use crate::harness::watch_client;
 use crate::scenario::Scenario;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use serde_json::{Value, json};
 use std::future::Future;
@@ -18,33 +18,33 @@ pub(crate) const NAMESPACES: [&str; 2] = ["a", "b"];
 
 pub(super) type Act<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
-/// A kind of work.
-pub struct Work {
+/// A named kind of client activity.
+pub struct Workload {
     pub name: &'static str,
-    /// What its clients do, in a line.
-    pub says: &'static str,
-    /// Clients that a seed has of it at most.
-    pub most: u16,
-    /// One thing that a client of this kind does.
-    pub(super) act: for<'a> fn(&'a mut Worker) -> Act<'a>,
+    /// A one-line description for the help text.
+    pub description: &'static str,
+    /// The maximum number of clients in a generated scenario.
+    pub clients_max: u16,
+    /// Performs one action.
+    pub(super) act: for<'a> fn(&'a mut WorkloadClient) -> Act<'a>,
 }
 
-/// Where counters and leases stand, and where their invariant finds them: resource, namespace, name. Nobody ends that namespace.
+/// The resource, namespace and name of the counter and of the Lease. Their namespace is never deleted.
 pub const COUNTER: (&str, &str, &str) = ("configmaps", "counters", "counter");
 pub(crate) const LEASE: (&str, &str, &str) = ("leases.coordination.k8s.io", "counters", "leader");
 
-/// What clients were told, counted.
+/// The numbers of answered and unanswered requests.
 #[derive(Clone, Default)]
 pub(crate) struct Counts {
     pub(crate) answered: Arc<AtomicU64>,
     pub(crate) unanswered: Arc<AtomicU64>,
 }
 
-/// One client, whatever its work.
-pub(crate) struct Worker {
+/// One client of a workload.
+pub(crate) struct WorkloadClient {
     pub(super) client: ApiClient,
     pub(crate) log: LogClient,
-    pub(super) random: Stream,
+    pub(super) random: RandomStream,
     pub(super) counts: Counts,
     watches: ApiWatches,
     pub(super) pod_millis: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Worker {
     pub(super) number: u16,
 }
 
-impl Worker {
+impl WorkloadClient {
     pub(crate) fn new(
         node: Node,
         harness: &Harness,
@@ -61,15 +61,15 @@ impl Worker {
         counts: &Counts,
         watches: &ApiWatches,
     ) -> Self {
-        let random = Stream::new(scenario.seed, &format!("client {}", node.0));
+        let random = RandomStream::new(scenario.seed, &format!("client {}", node.0));
         let nodes = u64::from(scenario.size.nodes);
         let (counts, watches, pod_millis) = (counts.clone(), watches.clone(), scenario.pod_millis);
         let (client, log) = (harness.api_client(node), harness.log_client(node));
         Self { client, log, random, counts, watches, pod_millis, nodes, number: node.0 }
     }
 
-    /// Does its work until `end`, with about so many milliseconds between two acts.
-    pub(crate) async fn work(mut self, work: &'static Work, end: rt::Instant, pause: u64) {
+    /// Repeats the workload's action until `end`, with a mean pause of `pause` milliseconds.
+    pub(crate) async fn work(mut self, work: &'static Workload, end: rt::Instant, pause: u64) {
         while rt::now() < end {
             (work.act)(&mut self).await;
             let pause = self.random.around(pause * 1_000);
@@ -81,18 +81,18 @@ impl Worker {
     }
 
     pub(super) async fn ask(&mut self, method: &str, path: &str, body: Value) -> Option<(u16, Value)> {
-        let told = self.client.ask(method, path, body).await;
-        self.counted(told)
+        let response = self.client.ask(method, path, body).await;
+        self.counted(response)
     }
 
     /// Sends a request of any form.
-    pub(super) async fn send(&mut self, asked: ApiRequest) -> Option<(u16, Value)> {
-        let told = self.client.send(asked).await;
-        self.counted(told)
+    pub(super) async fn send(&mut self, request: ApiRequest) -> Option<(u16, Value)> {
+        let response = self.client.send(request).await;
+        self.counted(response)
     }
 
-    fn counted(&self, told: ApiResponse) -> Option<(u16, Value)> {
-        match told {
+    fn counted(&self, response: ApiResponse) -> Option<(u16, Value)> {
+        match response {
             ApiResponse::Answer(code, value) => {
                 self.counts.answered.fetch_add(1, Ordering::Relaxed);
                 Some((code, value))
@@ -104,7 +104,7 @@ impl Worker {
         }
     }
 
-    /// Watches from a revision on for so many seconds, through one connection.
+    /// Watches for `seconds` from the revision `from`, without reconnecting.
     pub(super) async fn watch(
         &mut self,
         (resource, path, namespace): (&'static str, &str, &'static str),
@@ -125,7 +125,7 @@ impl Worker {
         Some(self.ask("POST", "/api/v1/namespaces", body).await?.0)
     }
 
-    /// Closes a node for new pods, or opens it.
+    /// Cordons or uncordons a node.
     pub(super) async fn cordon(&mut self, node: u64, closed: bool) -> Option<u16> {
         let path = format!("/api/v1/nodes/n{node}");
         Some(self.ask("PATCH", &path, json!({"spec": {"unschedulable": closed}})).await?.0)

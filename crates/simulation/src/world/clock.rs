@@ -1,5 +1,5 @@
-//! A node's own clocks: monotonic with offset, drift and suspension, and wall with jumps. Monotonic time never goes back,
-//! and a timer never fires before its instant by the clock of its node.
+//! The clocks of a simulated node: a monotonic clock with offset, drift and suspension, and a wall clock that can jump.
+//! A timer never fires early by its node's clock.
 
 /// Nanoseconds of virtual time since the simulation began.
 pub type Nanos = u64;
@@ -12,13 +12,13 @@ const MILLION: i128 = 1_000_000;
 /// The clocks of one node.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
-    /// What the monotonic clock shows at the start.
+    /// The initial value of the monotonic clock.
     pub offset: Nanos,
-    /// How much faster (slower) than true time it runs, in millionths.
+    /// The deviation from the rate of virtual time, in parts per million.
     pub drift_ppm: i32,
     /// How far the wall clock is off.
     pub wall_offset_millis: i64,
-    /// Virtual time spent suspended: the monotonic clock stood still, as a virtual machine's does.
+    /// Virtual time spent suspended. The monotonic clock stops meanwhile, as in a virtual machine.
     slept: Nanos,
     suspended_since: Option<Nanos>,
 }
@@ -31,7 +31,7 @@ impl Clock {
         self.offset + self.drifted(awake)
     }
 
-    /// The wall clock at virtual time `now`, in milliseconds since the Unix epoch. It does not stand still in a suspension.
+    /// The wall clock at virtual time `now`, in milliseconds since the Unix epoch. Suspension does not stop it.
     #[must_use]
     pub fn wall(&self, now: Nanos) -> u64 {
         let millis = i64::try_from(self.drifted(now) / 1_000_000).unwrap_or(i64::MAX);
@@ -46,19 +46,19 @@ impl Clock {
         while self.offset + self.drifted(awake) < local && awake < u64::MAX / 2 {
             awake += 1;
         }
-        // A slow clock is rounded the other way, and may show it a nanosecond earlier.
+        // Because of rounding, a slow clock may reach `local` a nanosecond earlier.
         while awake > 0 && self.offset + self.drifted(awake - 1) >= local {
             awake -= 1;
         }
         awake + self.slept
     }
 
-    /// The monotonic clock stands still from now on.
+    /// Stops the monotonic clock.
     pub fn suspend(&mut self, now: Nanos) {
         self.suspended_since.get_or_insert(now);
     }
 
-    /// The monotonic clock goes on where it stood.
+    /// Restarts the monotonic clock at the value where it stopped.
     pub fn resume(&mut self, now: Nanos) {
         if let Some(since) = self.suspended_since.take() {
             self.slept += now - since;
@@ -93,12 +93,12 @@ mod tests {
             let mut clock = Clock { offset, drift_ppm, ..Clock::default() };
             let before = clock.monotonic(start);
             clock.suspend(start);
-            prop_assert_eq!(clock.monotonic(start + nap), before, "it stands still");
+            prop_assert_eq!(clock.monotonic(start + nap), before, "the clock is stopped");
             clock.resume(start + nap);
-            prop_assert_eq!(clock.monotonic(start + nap), before, "and goes on where it stood");
+            prop_assert_eq!(clock.monotonic(start + nap), before, "the clock resumes at the same value");
             let when = clock.when(before + wait);
             prop_assert!(clock.monotonic(when) >= before + wait);
-            prop_assert!(wait < 2 || when == 0 || clock.monotonic(when - 1) < before + wait, "nor late");
+            prop_assert!(wait < 2 || when == 0 || clock.monotonic(when - 1) < before + wait, "the timer is not late");
         }
     }
 }

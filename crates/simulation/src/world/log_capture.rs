@@ -9,13 +9,13 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-/// What is done with log records.
+/// How log records are captured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Wanted {
+pub enum CaptureMode {
     #[default]
-    Nothing,
+    Off,
     /// Keeps the last lines of each process, except those of openraft.
-    Ours,
+    Recent,
 }
 
 /// Lines kept for each node.
@@ -23,28 +23,28 @@ const LINES_KEPT: usize = 200;
 
 type Lines = Arc<Mutex<BTreeMap<Node, VecDeque<String>>>>;
 
-struct Listener {
+struct Capture {
     world: World,
-    wanted: Wanted,
+    mode: CaptureMode,
     lines: Lines,
     spans: AtomicU64,
 }
 
-/// Runs `body` and listens to what is logged meanwhile.
-pub(crate) fn during<T>(world: &World, wanted: Wanted, body: impl FnOnce() -> T) -> (T, Vec<(Node, Vec<String>)>) {
-    if wanted == Wanted::Nothing {
+/// Runs `body` and returns the captured lines of each node.
+pub(crate) fn capture<T>(world: &World, mode: CaptureMode, body: impl FnOnce() -> T) -> (T, Vec<(Node, Vec<String>)>) {
+    if mode == CaptureMode::Off {
         return (body(), Vec::new());
     }
     let lines = Lines::default();
-    let listener = Listener { world: world.clone(), wanted, lines: lines.clone(), spans: AtomicU64::new(1) };
-    let result = tracing::subscriber::with_default(listener, body);
+    let subscriber = Capture { world: world.clone(), mode, lines: lines.clone(), spans: AtomicU64::new(1) };
+    let result = tracing::subscriber::with_default(subscriber, body);
     let lines = std::mem::take(&mut *lines.lock().unwrap_or_else(PoisonError::into_inner));
     (result, lines.into_iter().map(|(node, lines)| (node, lines.into())).collect())
 }
 
-struct Text(String);
+struct FieldWriter(String);
 
-impl Visit for Text {
+impl Visit for FieldWriter {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         // Writing to a String cannot fail.
         let _ = match field.name() {
@@ -54,13 +54,13 @@ impl Visit for Text {
     }
 }
 
-impl Subscriber for Listener {
+impl Subscriber for Capture {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event() && *metadata.level() <= Level::DEBUG
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {
-        // Spans are not looked at; each has a number of its own, from this run.
+        // Spans are ignored, but each needs a unique id.
         Id::from_u64(self.spans.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -69,13 +69,13 @@ impl Subscriber for Listener {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let mut text = Text(String::new());
+        let mut text = FieldWriter(String::new());
         event.record(&mut text);
         let node = self.world.current().unwrap_or_default();
-        match self.wanted {
-            Wanted::Nothing => {}
-            Wanted::Ours if event.metadata().target().starts_with("openraft") => {}
-            Wanted::Ours => {
+        match self.mode {
+            CaptureMode::Off => {}
+            CaptureMode::Recent if event.metadata().target().starts_with("openraft") => {}
+            CaptureMode::Recent => {
                 let time = self.world.time();
                 let (seconds, micros) = (time / 1_000_000_000, time / 1_000 % 1_000_000);
                 let line = format!(

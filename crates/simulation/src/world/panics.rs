@@ -1,4 +1,4 @@
-//! What a panicking task said. The hook of the process keeps quiet about panics that a world catches, and only those.
+//! Captures the messages of panicking tasks. The panic hook stays silent only for panics that are caught here.
 use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
 use std::sync::Once;
@@ -8,7 +8,7 @@ thread_local! {
     static LAST: Cell<Option<String>> = const { Cell::new(None) };
 }
 
-/// Runs `body`; what it said if it panicked.
+/// Runs `body` and returns its panic message as the error.
 pub(crate) fn catch<T>(body: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -24,5 +24,5 @@ pub(crate) fn catch<T>(body: impl FnOnce() -> T) -> Result<T, String> {
     CATCHING.set(true);
     let result = std::panic::catch_unwind(AssertUnwindSafe(body));
     CATCHING.set(false);
-    result.map_err(|_| LAST.take().unwrap_or_else(|| "it said nothing".into()))
+    result.map_err(|_| LAST.take().unwrap_or_else(|| "the panic has no message".into()))
 }

@@ -1,11 +1,12 @@
-//! Random numbers from a seed, one named stream a purpose, so that a draw more in one place shifts nothing elsewhere.
-//! The generator is written out here: no upgrade of a crate may change what an old seed means.
+//! Seeded random numbers. Each purpose has its own named stream, so an extra draw in one does not affect the others.
+//!
+//! The generator is implemented here, so that upgrading a dependency cannot change the meaning of a seed.
 
 /// xoshiro256** (Blackman and Vigna, "Scrambled linear pseudorandom number generators"), seeded by BLAKE3 of (seed, name).
 #[derive(Clone, Debug)]
-pub struct Stream([u64; 4]);
+pub struct RandomStream([u64; 4]);
 
-impl Stream {
+impl RandomStream {
     /// The stream of this name under this seed.
     #[must_use]
     pub fn new(seed: u64, name: &str) -> Self {
@@ -63,22 +64,22 @@ impl Stream {
 
 #[cfg(test)]
 mod tests {
-    use super::Stream;
+    use super::RandomStream;
 
     #[test]
     fn streams_are_fixed_for_ever() {
-        let mut stream = Stream::new(1, "disk");
+        let mut stream = RandomStream::new(1, "disk");
         let first: Vec<u64> = (0..3).map(|_| stream.bits()).collect();
         assert_eq!(first, FIXED, "an old seed has changed its meaning");
-        assert_ne!(Stream::new(1, "link").bits(), first[0]);
-        assert_ne!(Stream::new(2, "disk").bits(), first[0]);
+        assert_ne!(RandomStream::new(1, "link").bits(), first[0]);
+        assert_ne!(RandomStream::new(2, "disk").bits(), first[0]);
     }
 
     const FIXED: [u64; 3] = [3816465248118655392, 15949969949805415188, 6845647491449089568];
 
     #[test]
     fn draws_stay_in_range() {
-        let mut stream = Stream::new(9, "range");
+        let mut stream = RandomStream::new(9, "range");
         for _ in 0..10_000 {
             assert!((5..=7).contains(&stream.between(5, 7)));
             assert!(stream.below(3) < 3);

@@ -1,4 +1,4 @@
-//! The executor's promises: virtual time, a node's own clock, kill, pause, livelock, and the same run from the same seed.
+//! Tests of the executor: virtual time, node clocks, kill, pause, livelock and determinism.
 use super::*;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -31,8 +31,8 @@ fn a_killed_node_drops_its_tasks_and_starts_none() {
     struct Last(World);
     impl Drop for Last {
         fn drop(&mut self) {
-            // What a dying task starts dies as well, and it may call the world.
-            rt::spawn("ghost", async { panic!("a dead node ran on") });
+            // A destructor of a killed task may call the world, but cannot start a task.
+            rt::spawn("ghost", async { panic!("a killed node kept running") });
             self.0.note("dropped", 0, 0);
         }
     }
@@ -48,25 +48,25 @@ fn a_killed_node_drops_its_tasks_and_starts_none() {
             }
         });
     });
-    let site = world.clone();
+    let inner = world.clone();
     world.spawn_on(Node(9), "reaper", async move {
         rt::sleep(millis(105)).await;
-        site.kill(Node(1));
+        inner.kill(Node(1));
     });
     assert_eq!(world.run(LONG, |_| false), Step::Idle);
     assert_eq!(ticks.load(Ordering::Relaxed), 10);
     assert!(world.panics().is_empty());
-    assert_eq!(world.life(Node(1)), 1);
+    assert_eq!(world.incarnation(Node(1)), 1);
 }
 
 #[test]
 fn a_node_that_kills_itself_ends_when_it_yields() {
     let world = World::new(1, Order::Fifo);
-    let (site, after) = (world.clone(), Arc::new(AtomicU64::new(0)));
+    let (inner, after) = (world.clone(), Arc::new(AtomicU64::new(0)));
     let count = after.clone();
     world.spawn_on(Node(1), "suicide", async move {
-        site.kill(Node(1));
-        assert!(site.dying(Node(1)));
+        inner.kill(Node(1));
+        assert!(inner.dying(Node(1)));
         rt::sleep(millis(1)).await;
         count.fetch_add(1, Ordering::Relaxed);
     });
@@ -74,21 +74,21 @@ fn a_node_that_kills_itself_ends_when_it_yields() {
     assert_eq!((after.load(Ordering::Relaxed), world.dying(Node(1))), (0, false));
 }
 
-/// When, by the site's time, a node's sleep of 100 ms ends if it is stopped from 50 ms to 250 ms.
+/// Returns the virtual time at which a sleep of 100 ms ends if its node is stopped from 50 ms to 250 ms.
 fn stopped(stop: fn(&World, Node)) -> Nanos {
     let world = World::new(1, Order::Fifo);
-    let (site, woke) = (world.clone(), Arc::new(AtomicU64::new(0)));
+    let (inner, woke) = (world.clone(), Arc::new(AtomicU64::new(0)));
     let when = woke.clone();
     world.spawn_on(Node(1), "sleeper", async move {
         rt::sleep(millis(100)).await;
-        when.store(site.time(), Ordering::Relaxed);
+        when.store(inner.time(), Ordering::Relaxed);
     });
-    let site = world.clone();
+    let inner = world.clone();
     world.spawn_on(Node(9), "operator", async move {
         rt::sleep(millis(50)).await;
-        stop(&site, Node(1));
+        stop(&inner, Node(1));
         rt::sleep(millis(200)).await;
-        site.resume(Node(1));
+        inner.resume(Node(1));
     });
     world.run(LONG, |_| false);
     woke.load(Ordering::Relaxed) / 1_000_000
@@ -117,15 +117,15 @@ fn a_circle_and_a_panic_are_seen() {
     assert!(panics.len() == 1 && panics[0].task == "careless" && panics[0].message.contains("lost 7"), "{panics:?}");
 }
 
-/// Three nodes that pass a token round at random; the digest of it.
+/// Returns the trace of three nodes that pass a token around at random.
 fn ring(seed: u64, order: Order) -> Trace {
     let world = World::new(seed, order);
     let (senders, receivers): (Vec<_>, Vec<_>) = (0..3).map(|_| mpsc::unbounded_channel::<u64>()).unzip();
     for (number, mut inbox) in (1..).zip(receivers) {
-        let (site, senders) = (world.clone(), senders.clone());
+        let (inner, senders) = (world.clone(), senders.clone());
         world.spawn_on(Node(number), "passer", async move {
             while let Some(token) = inbox.recv().await {
-                site.note("token", token, rt::wall());
+                inner.note("token", token, rt::wall());
                 rt::sleep(Duration::from_nanos(rt::random() % 1_000_000)).await;
                 let next = usize::try_from(rt::random() % 3).unwrap_or(0);
                 if token < 2_000 && senders[next].send(token + 1).is_err() {
@@ -145,8 +145,8 @@ fn ring(seed: u64, order: Order) -> Trace {
 fn one_seed_is_one_run() {
     for order in [Order::Fifo, Order::Random] {
         let (one, two) = (ring(7, order), ring(7, order));
-        assert_eq!((one.parting(&two), one.digest()), (None, two.digest()));
+        assert_eq!((one.last_common_checkpoint(&two), one.digest()), (None, two.digest()));
         assert!(one.count() > 6_000);
-        assert!(one.parting(&ring(8, order)).is_some());
+        assert!(one.last_common_checkpoint(&ring(8, order)).is_some());
     }
 }

@@ -1,21 +1,22 @@
-//! What happened, as one rolling digest with checkpoints, and the last lines of it. Equal seeds must give equal digests;
-//! where they do not, the checkpoints say between which events the first difference lies.
+//! The trace of a run: a rolling digest of all events, periodic checkpoints, and the last events.
+//!
+//! Equal seeds must give equal digests. If they do not, the checkpoints locate the first difference.
 use crate::world::clock::Nanos;
 use std::collections::VecDeque;
 use std::fmt;
 
-/// One machine of the simulated site: a member, a client, or the harness itself.
+/// A simulated host: a member, a worker, a client, or the harness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Node(pub u16);
 
 /// Events between two checkpoints.
 pub const CHECKPOINT_EVENTS: u64 = 1_000;
-/// Lines kept of each kind of window.
+/// The number of recent events that are kept.
 const LINES_KEPT: usize = 400;
 
-/// One event. Numbers only: nothing is formatted unless somebody reads it.
+/// One event. It is formatted only when it is displayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct TraceEvent {
     pub number: u64,
     pub time: Nanos,
     pub node: Node,
@@ -24,7 +25,7 @@ pub struct Line {
     pub b: u64,
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for TraceEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (seconds, nanos) = (self.time / 1_000_000_000, self.time % 1_000_000_000);
         write!(f, "#{} {seconds}.{nanos:09} node {} {} {:x} {:x}", self.number, self.node.0, self.what, self.a, self.b)
@@ -37,10 +38,10 @@ pub struct Trace {
     digest: u64,
     count: u64,
     checkpoints: Vec<u64>,
-    last: VecDeque<Line>,
-    /// Events numbered at or after this are all kept (at most `CHECKPOINT_EVENTS` of them): the second look at a difference.
+    last: VecDeque<TraceEvent>,
+    /// Keeps up to `CHECKPOINT_EVENTS` events after this event number, to examine a difference in a second run.
     pub window: Option<u64>,
-    windowed: Vec<Line>,
+    windowed: Vec<TraceEvent>,
 }
 
 impl Trace {
@@ -54,7 +55,7 @@ impl Trace {
         if self.count % CHECKPOINT_EVENTS == 0 {
             self.checkpoints.push(self.digest);
         }
-        let line = Line { number: self.count, time, node, what, a, b };
+        let line = TraceEvent { number: self.count, time, node, what, a, b };
         if self.last.len() == LINES_KEPT {
             self.last.pop_front();
         }
@@ -77,19 +78,19 @@ impl Trace {
     }
 
     /// The last events of one node, oldest first.
-    pub fn last_of(&self, node: Node) -> impl Iterator<Item = &Line> {
+    pub fn last_of(&self, node: Node) -> impl Iterator<Item = &TraceEvent> {
         self.last.iter().filter(move |line| line.node == node)
     }
 
-    /// What the window caught.
+    /// Returns the events kept for `window`.
     #[must_use]
-    pub fn windowed(&self) -> &[Line] {
+    pub fn windowed(&self) -> &[TraceEvent] {
         &self.windowed
     }
 
-    /// The number of the last event up to which two traces surely agree; `None` if they agree in all.
+    /// Returns the event number of the last common checkpoint, or `None` if the traces are equal.
     #[must_use]
-    pub fn parting(&self, other: &Self) -> Option<u64> {
+    pub fn last_common_checkpoint(&self, other: &Self) -> Option<u64> {
         if self.digest == other.digest && self.count == other.count {
             return None;
         }
@@ -124,9 +125,9 @@ mod tests {
 
     #[test]
     fn the_first_difference_is_found() {
-        assert_eq!(run(9_999).parting(&run(9_999)), None);
+        assert_eq!(run(9_999).last_common_checkpoint(&run(9_999)), None);
         let (one, two) = (run(9_999), run(2_345));
-        assert_eq!(one.parting(&two), Some(2_000));
+        assert_eq!(one.last_common_checkpoint(&two), Some(2_000));
         let first = one.windowed().iter().zip(two.windowed()).find(|(a, b)| a != b).map(|(a, _)| a.number);
         assert_eq!(first, Some(2_346));
         assert_eq!(one.last_of(Node(1)).count(), LINES_KEPT);

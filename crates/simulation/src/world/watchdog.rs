@@ -1,5 +1,7 @@
-//! Who waits for a run that goes on in a thread of its own, and notices when a task does not come back from one poll: nothing inside the
-//! run could, for the run is one thread. It ends nothing: a thread cannot be ended from outside, and goes on until the process ends.
+//! Runs a simulation in its own thread and detects a poll that never returns.
+//!
+//! The single-threaded run cannot detect this itself. A stuck thread cannot be killed and continues until the process
+//! exits.
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use std::cell::RefCell;
@@ -8,14 +10,14 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The stack of a run's thread: everything that a cluster does happens on it.
+/// The stack size of a run's thread, which executes the whole cluster.
 const STACK_BYTES: usize = 64 * 1024 * 1024;
-/// How often it looks, and how many looks in a row may find the same poll. What blocks in production is done within a poll here, and a
-/// fold of a large log takes a while.
-const LOOK: Duration = Duration::from_secs(5);
-const LOOKS_MAX: u32 = 24;
+/// The check interval, and how many consecutive checks may find the same poll. The limit is generous because blocking
+/// work, such as replaying a large log, runs inside one poll.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECKS_MAX: u32 = 24;
 
-/// A task that did not come back.
+/// A task whose poll did not return.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stuck {
     pub(crate) node: Node,
@@ -30,79 +32,79 @@ impl fmt::Display for Stuck {
         let (after, seconds) = (after.as_secs(), time / 1_000_000_000);
         write!(
             f,
-            "task {task:?} of node {} does not come back: at {seconds} virtual s, one poll lasts {after} s by now",
+            "task {task:?} of node {} is stuck: at {seconds} virtual s, one poll has not returned for {after} s",
             node.0
         )
     }
 }
 
-/// Where a world is, and whose poll it is in: node and task.
-pub(crate) type Look = Box<dyn Fn() -> (Nanos, Option<(Node, &'static str)>) + Send>;
-type Place = Arc<Mutex<Option<Look>>>;
+/// Returns a world's time, and the node and task that it is polling.
+pub(crate) type Probe = Box<dyn Fn() -> (Nanos, Option<(Node, &'static str)>) + Send>;
+type ProbeSlot = Arc<Mutex<Option<Probe>>>;
 
 thread_local! {
-    static HERE: RefCell<Option<Place>> = const { RefCell::new(None) };
+    static PROBE: RefCell<Option<ProbeSlot>> = const { RefCell::new(None) };
 }
 
-/// Lets whoever waits for this thread look at its world.
-pub(crate) fn watched(look: Look) {
-    HERE.with_borrow(|place| {
-        if let Some(place) = place {
-            *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(look);
+/// Registers this thread's world with its watchdog, if there is one.
+pub(crate) fn register(probe: Probe) {
+    PROBE.with_borrow(|slot| {
+        if let Some(slot) = slot {
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(probe);
         }
     });
 }
 
-/// Runs `body` in a thread of its own: what a thread keeps between runs would be a leak.
+/// Runs `body` in a new thread, so that thread-local state cannot leak between runs.
 ///
 /// # Errors
-/// If a task of its world does not come back.
-pub(crate) fn fresh<T: Send + 'static>(seed: u64, body: impl FnOnce() -> T + Send + 'static) -> Result<T, Stuck> {
-    wait(seed, body, LOOK, LOOKS_MAX, &|_| ())
+/// A poll did not return.
+pub(crate) fn run_watched<T: Send + 'static>(seed: u64, body: impl FnOnce() -> T + Send + 'static) -> Result<T, Stuck> {
+    wait(seed, body, CHECK_INTERVAL, CHECKS_MAX, &|_| ())
 }
 
-/// The same, and says every few seconds how far it is, in virtual time.
-pub(crate) fn fresh_telling<T: Send + 'static>(
+/// Runs `body` in a new thread, and reports the virtual time every few seconds.
+pub(crate) fn run_with_progress<T: Send + 'static>(
     seed: u64,
     body: impl FnOnce() -> T + Send + 'static,
-    meanwhile: &dyn Fn(Nanos),
+    progress: &dyn Fn(Nanos),
 ) -> Result<T, Stuck> {
-    wait(seed, body, LOOK, LOOKS_MAX, meanwhile)
+    wait(seed, body, CHECK_INTERVAL, CHECKS_MAX, progress)
 }
 
 fn wait<T: Send + 'static>(
     seed: u64,
     body: impl FnOnce() -> T + Send + 'static,
     every: Duration,
-    looks_max: u32,
-    meanwhile: &dyn Fn(Nanos),
+    checks_max: u32,
+    progress: &dyn Fn(Nanos),
 ) -> Result<T, Stuck> {
-    let place = Place::default();
-    let (tell, told) = channel();
-    let inside = place.clone();
+    let slot = ProbeSlot::default();
+    let (sender, receiver) = channel();
+    let inside = slot.clone();
     let thread = std::thread::Builder::new().name(format!("seed {seed}")).stack_size(STACK_BYTES);
     let thread = thread.spawn(move || {
-        HERE.set(Some(inside));
-        // Nobody waits any more for one that was given up.
-        let _ = tell.send(body());
+        PROBE.set(Some(inside));
+        // The receiver is dropped after a run was reported as stuck.
+        let _ = sender.send(body());
     });
-    let thread = thread.expect("the system gives a thread");
+    let thread = thread.expect("a thread can be spawned");
     let mut seen = (None, 0);
     loop {
-        match told.recv_timeout(every) {
+        match receiver.recv_timeout(every) {
             Ok(result) => return Ok(result),
             Err(RecvTimeoutError::Disconnected) => {
-                let panicked = thread.join().expect_err("it ended without a result");
+                let panicked = thread.join().expect_err("a thread without a result has panicked");
                 std::panic::resume_unwind(panicked)
             }
             Err(RecvTimeoutError::Timeout) => {}
         }
-        let now = place.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|look| look());
+        let now = slot.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|probe| probe());
         let (time, polled) = now.unwrap_or_default();
-        meanwhile(time);
+        progress(time);
         seen = if polled.is_some() && seen.0 == Some(time) { (seen.0, seen.1 + 1) } else { (Some(time), 0) };
-        if let Some((node, task)) = polled.filter(|_| seen.1 >= looks_max) {
-            return Err(Stuck { node, task, time, after: every * looks_max });
+        if let Some((node, task)) = polled.filter(|_| seen.1 >= checks_max) {
+            return Err(Stuck { node, task, time, after: every * checks_max });
         }
     }
 }
@@ -114,10 +116,10 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     #[test]
-    fn who_does_not_come_back_is_named() {
+    fn a_stuck_task_is_named() {
         let over = Arc::new(AtomicBool::new(false));
         let spin = over.clone();
-        let sail = move || {
+        let run = move || {
             let world = World::new(1, Order::Fifo);
             world.spawn_on(Node(7), "spins", async move {
                 while !spin.load(Ordering::Relaxed) {
@@ -126,23 +128,23 @@ mod tests {
             });
             world.run(1_000_000_000, |_| false);
         };
-        let stuck = wait(1, sail, Duration::from_millis(20), 3, &|_| ()).expect_err("it spins");
+        let stuck = wait(1, run, Duration::from_millis(20), 3, &|_| ()).expect_err("it spins");
         over.store(true, Ordering::Relaxed);
         assert_eq!((stuck.node, stuck.task), (Node(7), "spins"));
-        assert!(stuck.to_string().contains("does not come back"), "{stuck}");
+        assert!(stuck.to_string().contains("is stuck"), "{stuck}");
     }
 
     #[test]
-    fn who_takes_long_between_polls_or_panics_is_not_stuck() {
-        let (tell, told) = channel::<()>();
+    fn a_slow_or_panicking_run_is_not_stuck() {
+        let (sender, receiver) = channel::<()>();
         let slow = move || {
             let world = World::new(1, Order::Fifo);
             world.run(1_000, |_| false);
-            told.recv_timeout(Duration::from_millis(200)).is_err()
+            receiver.recv_timeout(Duration::from_millis(200)).is_err()
         };
         assert_eq!(wait(1, slow, Duration::from_millis(20), 3, &|_| ()), Ok(true));
-        drop(tell);
-        let panicked = std::panic::catch_unwind(|| fresh(1, || -> u64 { panic!("on purpose") }));
-        assert!(panicked.is_err(), "a panic is handed on");
+        drop(sender);
+        let panicked = std::panic::catch_unwind(|| run_watched(1, || -> u64 { panic!("on purpose") }));
+        assert!(panicked.is_err(), "the panic is propagated");
     }
 }

@@ -9,7 +9,7 @@ use crate::scenario::Scenario;
 use crate::scenario::file::ScenarioFile;
 use crate::world::World;
 use crate::world::trace::Node;
-use crate::world::watchdog::fresh;
+use crate::world::watchdog::run_watched;
 use node::agent::pressure::{Availability, FreeResources};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -41,7 +41,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F)
         world.enter(|| world.clear());
         (!result.is_empty(), panics)
     };
-    let (passed, panics) = fresh(1, run).expect("the simulation ends");
+    let (passed, panics) = run_watched(1, run).expect("the simulation ends");
     assert!(passed && panics.is_empty(), "{panics:?}");
 }
 

@@ -1,4 +1,4 @@
-//! The network's promises: order may change, nothing comes twice, a cut is one way, and what is under way outlives its sender.
+//! Tests of the simulated network: reordering, no duplicates, one-way cuts, and delivery after the sender died.
 use super::*;
 use crate::world::Order;
 use bytes::Bytes;
@@ -16,16 +16,16 @@ fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize,
         while let Some(((from, request), answer)) = letters.recv().await {
             assert_eq!(from, 1);
             record.lock().expect("not poisoned").0.push(request.clone());
-            // The asker may have gone.
+            // The caller may have stopped waiting.
             let _ = answer.send(request);
         }
     });
     setup(&world, &network);
-    let (record, wires) = (seen.clone(), network.clone());
+    let (record, state) = (seen.clone(), network.clone());
     world.spawn_on(Node(1), "asker", async move {
         for number in 0..count {
             let (inbox, request) = (inbox.clone(), (1, Bytes::from(number.to_string())));
-            let call = wires.exchange((Node(1), Node(2)), number, request, move || Some(inbox));
+            let call = state.exchange((Node(1), Node(2)), number, request, move || Some(inbox));
             let record = record.clone();
             rt::spawn("call", async move {
                 match rt::timeout(Duration::from_secs(1), call).await {
@@ -67,10 +67,10 @@ fn a_cut_is_one_way() {
 #[test]
 fn what_is_under_way_outlives_its_sender_and_a_dead_receiver_refuses() {
     let (seen, answers, _) = echo(50, |world, _| {
-        let site = world.clone();
+        let inner = world.clone();
         world.spawn_on(Node(9), "reaper", async move {
             rt::sleep(Duration::from_micros(50)).await;
-            site.kill(Node(1));
+            inner.kill(Node(1));
         });
     });
     assert_eq!((seen.len(), answers), (50, 0));

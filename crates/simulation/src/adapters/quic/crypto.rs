@@ -1,5 +1,5 @@
-//! The cryptography of a simulated site: ring's ciphers and signatures, with random numbers of the world and an exchange of keys that hides
-//! nothing. It guards no secret: who would listen is in the simulation too.
+//! A deterministic TLS provider: ring's ciphers and signatures, with seeded random numbers and an insecure key
+//! exchange.
 use rustls::crypto::{
     ActiveKeyExchange, CryptoProvider, GetRandomFailed, SecureRandom, SharedSecret, SupportedKxGroup, ring,
 };
@@ -10,13 +10,13 @@ const KEY_BYTES: usize = 32;
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
     let ring = ring::default_provider();
-    Arc::new(CryptoProvider { kx_groups: vec![&Open], secure_random: &Seeded, ..ring })
+    Arc::new(CryptoProvider { kx_groups: vec![&InsecureKeyExchange], secure_random: &SeededRandom, ..ring })
 }
 
 #[derive(Debug)]
-struct Seeded;
+struct SeededRandom;
 
-impl SecureRandom for Seeded {
+impl SecureRandom for SeededRandom {
     fn fill(&self, buffer: &mut [u8]) -> Result<(), GetRandomFailed> {
         for word in buffer.chunks_mut(8) {
             word.copy_from_slice(&rt::random().to_le_bytes()[..word.len()]);
@@ -25,18 +25,18 @@ impl SecureRandom for Seeded {
     }
 }
 
-/// An exchange of keys in the open: the secret is a digest of both public keys. It stands where X25519 does, for ring lets nobody choose
-/// the random numbers of that.
+/// A key exchange whose secret is the hash of both public keys. It replaces X25519, because ring's implementation
+/// cannot be seeded.
 #[derive(Debug)]
-struct Open;
+struct InsecureKeyExchange;
 
-struct Begun([u8; KEY_BYTES]);
+struct KeyShare([u8; KEY_BYTES]);
 
-impl SupportedKxGroup for Open {
+impl SupportedKxGroup for InsecureKeyExchange {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let mut own = [0; KEY_BYTES];
-        Seeded.fill(&mut own)?;
-        Ok(Box::new(Begun(own)))
+        SeededRandom.fill(&mut own)?;
+        Ok(Box::new(KeyShare(own)))
     }
 
     fn name(&self) -> NamedGroup {
@@ -44,7 +44,7 @@ impl SupportedKxGroup for Open {
     }
 }
 
-impl ActiveKeyExchange for Begun {
+impl ActiveKeyExchange for KeyShare {
     fn complete(self: Box<Self>, theirs: &[u8]) -> Result<SharedSecret, Error> {
         let theirs: [u8; KEY_BYTES] = theirs.try_into().map_err(|_| PeerMisbehaved::InvalidKeyShare)?;
         let (one, two) = if self.0 <= theirs { (self.0, theirs) } else { (theirs, self.0) };

@@ -1,4 +1,4 @@
-//! Who is who on a simulated site: certificates over keys that follow from the names, so that every run of a seed has the same. It knows no network.
+//! The certificates of simulated peers. Keys are derived from the names, so they are the same in every run.
 use api::revision::Millis;
 use link::authority::{Authority, CertificateSubject, Identity, Key};
 use link::error::LinkError;
@@ -7,7 +7,7 @@ use link::stateless_reset::ResetSecret;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What stands before the 32 bytes of an Ed25519 key in its PKCS #8 form (RFC 8410, section 7).
+/// The prefix of an Ed25519 key's 32 bytes in PKCS #8 (RFC 8410, section 7).
 const ED25519_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
 pub struct Identities {
@@ -21,14 +21,14 @@ impl Identities {
         Self { authority: authority.clone(), made: Mutex::default() }
     }
 
-    /// What proves a process to be `peer`, and a member's secret for resets.
+    /// Returns the peer's certificate and key, and for a member the secret for stateless resets.
     pub(super) fn of(&self, peer: &Peer) -> Result<(Identity, Option<ResetSecret>), LinkError> {
         let (holder, secret) = match peer {
             Peer::Member(name) => {
                 (CertificateSubject::Member { name: name.clone() }, Some(self.authority.reset_secret(name)))
             }
             Peer::Node(name) => (CertificateSubject::NewNode { name: name.clone() }, None),
-            Peer::Anonymous => return Err(LinkError::Certificate("nobody has no certificate".into())),
+            Peer::Anonymous => return Err(LinkError::Certificate("an anonymous peer has no certificate".into())),
         };
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(identity) = made.get(&peer.to_string()) {

@@ -1,8 +1,8 @@
-//! The twin of UDP: sockets at addresses, datagrams that are delayed, overtaken, lost, doubled, damaged, and too large for the way. It
-//! never looks into them.
+//! Simulated UDP sockets. Datagrams can be delayed, reordered, lost, duplicated, corrupted, or dropped for exceeding
+//! the MTU.
 use crate::adapters::network::Network;
 use crate::world::World;
-use crate::world::random::Stream;
+use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
 use link::datagrams::Datagrams;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,37 +11,37 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// The largest datagram that passes: an Ethernet frame's, without the heads of IP and UDP.
-const WAY_BYTES_MAX: usize = 1_500 - 28;
-/// What waits at a socket: beyond, what comes is lost, as at a socket whose buffer is full.
-const WAITING_BYTES_MAX: usize = 208 << 10;
-/// Of a thousand datagrams: how many come twice, and in how many a bit flips.
+/// The Ethernet MTU minus the IP and UDP headers.
+const DATAGRAM_BYTES_MAX: usize = 1_500 - 28;
+/// The size of a socket's receive buffer. Further datagrams are dropped.
+const RECEIVE_BUFFER_BYTES: usize = 208 << 10;
+/// How many of 1,000 datagrams are duplicated, and how many get a flipped bit.
 const DOUBLED: u64 = 5;
 const DAMAGED: u64 = 2;
 
-/// All sockets of a site. Cloning it clones the handle.
+/// A shared handle to all sockets of a run.
 #[derive(Clone)]
 pub struct Sockets {
     world: World,
     network: Network,
-    table: Arc<Mutex<Table>>,
+    table: Arc<Mutex<SocketTable>>,
 }
 
-struct Table {
-    bound: BTreeMap<SocketAddr, Bound>,
-    mishaps: Stream,
-    /// How often a machine got another address.
+struct SocketTable {
+    bound: BTreeMap<SocketAddr, Binding>,
+    random: RandomStream,
+    /// The number of address migrations so far.
     moves: u16,
 }
 
 #[derive(Clone)]
-struct Bound {
+struct Binding {
     node: Node,
-    life: u32,
-    inbox: Arc<Mutex<Inbox>>,
+    incarnation: u32,
+    inbox: Arc<Mutex<ReceiveBuffer>>,
 }
 
-struct Inbox {
+struct ReceiveBuffer {
     /// The address that others see. The process knows only the one that it bound, as behind NAT.
     seen: SocketAddr,
     waiting: VecDeque<(SocketAddr, Vec<u8>)>,
@@ -53,25 +53,25 @@ struct Inbox {
 pub(super) struct Socket {
     sockets: Sockets,
     address: SocketAddr,
-    bound: Bound,
+    bound: Binding,
 }
 
 impl Sockets {
     #[must_use]
     pub fn new(world: &World, network: &Network) -> Self {
-        let table = Table { bound: BTreeMap::new(), mishaps: world.stream("datagrams"), moves: 0 };
+        let table = SocketTable { bound: BTreeMap::new(), random: world.stream("datagrams"), moves: 0 };
         Self { world: world.clone(), network: network.clone(), table: Arc::new(Mutex::new(table)) }
     }
 
-    /// A socket of the process that runs on `node` now. It takes the place of one of an earlier life.
+    /// Binds a socket for the current process on `node`, replacing an earlier socket at the address.
     pub(super) fn bind(&self, node: Node, address: SocketAddr) -> Socket {
-        let inbox = Inbox { seen: address, waiting: VecDeque::new(), bytes: 0, waker: None };
-        let bound = Bound { node, life: self.world.life(node), inbox: Arc::new(Mutex::new(inbox)) };
+        let inbox = ReceiveBuffer { seen: address, waiting: VecDeque::new(), bytes: 0, waker: None };
+        let bound = Binding { node, incarnation: self.world.incarnation(node), inbox: Arc::new(Mutex::new(inbox)) };
         self.lock().bound.insert(address, bound.clone());
         Socket { sockets: self.clone(), address, bound }
     }
 
-    /// The machine of this node gets another address: what it sends comes from there, what goes to the old one is lost.
+    /// Gives the node a new source address. Datagrams to the old address are lost.
     pub fn migrate(&self, node: Node) {
         let mut table = self.lock();
         let old: Vec<SocketAddr> =
@@ -87,22 +87,22 @@ impl Sockets {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Table> {
+    fn lock(&self) -> MutexGuard<'_, SocketTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn lives(&self, bound: &Bound) -> bool {
-        self.world.life(bound.node) == bound.life && !self.world.dying(bound.node)
+    fn is_alive(&self, bound: &Binding) -> bool {
+        self.world.incarnation(bound.node) == bound.incarnation && !self.world.dying(bound.node)
     }
 
-    /// Sends one datagram on its way. The way is the network's own: it does not end with its sender.
+    /// Sends one datagram. Delivery continues if the sender dies.
     fn send(&self, from: (Node, SocketAddr), to: SocketAddr, bytes: &[u8]) {
         let there = self.lock().bound.get(&to).map(|bound| bound.node);
-        let Some(there) = there.filter(|_| bytes.len() <= WAY_BYTES_MAX) else { return };
-        let doubled = self.lock().mishaps.chance(DOUBLED);
+        let Some(there) = there.filter(|_| bytes.len() <= DATAGRAM_BYTES_MAX) else { return };
+        let doubled = self.lock().random.chance(DOUBLED);
         for _ in 0..=u8::from(doubled) {
             let Some(delay) = self.network.datagram(from.0, there, hash(bytes)) else { continue };
-            let (sockets, bytes) = (self.clone(), self.travelled(bytes));
+            let (sockets, bytes) = (self.clone(), self.maybe_corrupt(bytes));
             self.world.spawn_on(Node::default(), "datagram", async move {
                 rt::sleep(delay).await;
                 if sockets.network.arrive(from.0, there) {
@@ -112,12 +112,12 @@ impl Sockets {
         }
     }
 
-    /// What comes of a datagram on its way: the same, or with a bit flipped.
-    fn travelled(&self, bytes: &[u8]) -> Vec<u8> {
+    /// Copies a datagram and sometimes flips one bit.
+    fn maybe_corrupt(&self, bytes: &[u8]) -> Vec<u8> {
         let mut bytes = bytes.to_vec();
         let mut table = self.lock();
-        if table.mishaps.chance(DAMAGED) {
-            let at = table.mishaps.below(bytes.len() as u64 * 8);
+        if table.random.chance(DAMAGED) {
+            let at = table.random.below(bytes.len() as u64 * 8);
             if let Some(byte) = usize::try_from(at / 8).ok().and_then(|at| bytes.get_mut(at)) {
                 *byte ^= 1 << (at % 8);
             }
@@ -126,10 +126,10 @@ impl Sockets {
     }
 
     fn arrive(&self, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
-        let Some(bound) = self.lock().bound.get(&to).cloned().filter(|bound| self.lives(bound)) else { return };
+        let Some(bound) = self.lock().bound.get(&to).cloned().filter(|bound| self.is_alive(bound)) else { return };
         let waker = {
             let mut inbox = bound.lock();
-            if inbox.bytes + bytes.len() > WAITING_BYTES_MAX {
+            if inbox.bytes + bytes.len() > RECEIVE_BUFFER_BYTES {
                 return;
             }
             inbox.bytes += bytes.len();
@@ -142,8 +142,8 @@ impl Sockets {
     }
 }
 
-impl Bound {
-    fn lock(&self) -> MutexGuard<'_, Inbox> {
+impl Binding {
+    fn lock(&self) -> MutexGuard<'_, ReceiveBuffer> {
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -154,7 +154,7 @@ impl Datagrams for Socket {
     }
 
     fn send(&self, to: SocketAddr, bytes: &[u8]) {
-        if self.sockets.lives(&self.bound) {
+        if self.sockets.is_alive(&self.bound) {
             let seen = self.bound.lock().seen;
             self.sockets.send((self.bound.node, seen), to, bytes);
         }
@@ -167,7 +167,7 @@ impl Datagrams for Socket {
             return Poll::Pending;
         };
         inbox.bytes -= bytes.len();
-        // What does not fit into the buffer is cut off, as by a socket.
+        // Truncate the datagram to the buffer, as a real socket does.
         let length = bytes.len().min(into.len());
         into[..length].copy_from_slice(&bytes[..length]);
         Poll::Ready((length, from))

@@ -1,19 +1,18 @@
-//! The port `Wire` over one end of a simulated session.
-//! It opens and accepts streams, and waits for the end; it carries nothing itself.
-use super::endpoint_state::{End, Held, State};
-use super::ordering::Streams;
+//! Implements `SessionTransport` for one end of a simulated session.
+use super::endpoint_state::{CloseGuard, SessionEnd, SessionState};
+use super::ordering::BiStream;
 use super::stream::halves;
 use crate::world::trace::Node;
 use link::error::LinkError;
 use link::session::{BoxFuture, Reader, SessionTransport, Writer};
 use std::sync::Arc;
 
-/// One end of a session, cloned with its streams.
-pub(super) struct Handle(Arc<Held>);
+/// One end of a session. Its streams also keep the session open.
+pub(super) struct Connection(Arc<CloseGuard>);
 
-impl Handle {
-    pub(super) fn new(held: Held) -> Self {
-        Self(Arc::new(held))
+impl Connection {
+    pub(super) fn new(guard: CloseGuard) -> Self {
+        Self(Arc::new(guard))
     }
 
     /// The node at the other end.
@@ -21,19 +20,19 @@ impl Handle {
         self.0.0.there.node
     }
 
-    fn end(&self) -> &Arc<End> {
+    fn end(&self) -> &Arc<SessionEnd> {
         &self.0.0
     }
 
     async fn ended(&self) -> LinkError {
-        self.either(|state| state.why.clone().map(LinkError::Closed)).await
+        self.wait_for(|state| state.reason.clone().map(LinkError::Closed)).await
     }
 
-    /// What `look` finds, once it finds something.
-    async fn either<T>(&self, look: impl Fn(&mut State) -> Option<T>) -> T {
+    /// Waits until `look` returns a value.
+    async fn wait_for<T>(&self, look: impl Fn(&mut SessionState) -> Option<T>) -> T {
         loop {
             let mut changed = std::pin::pin!(self.end().changed.notified());
-            // Registered before looking, so that no change falls between.
+            // Register before checking, so that no notification is missed.
             changed.as_mut().enable();
             if let Some(found) = look(&mut self.end().lock()) {
                 return found;
@@ -43,27 +42,27 @@ impl Handle {
     }
 }
 
-impl SessionTransport for Handle {
+impl SessionTransport for Connection {
     fn open(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
         Box::pin(async move {
             let number = {
                 let mut state = self.end().lock();
-                if let Some(why) = &state.why {
-                    return Err(LinkError::Closed(why.clone()));
+                if let Some(reason) = &state.reason {
+                    return Err(LinkError::Closed(reason.clone()));
                 }
                 state.streams += 1;
                 state.streams
             };
-            // Numbers of the two sides differ, as in QUIC.
+            // The two sides use different stream numbers, as in QUIC.
             let own = u64::from(self.end().here.node.0) << 48;
-            Ok(halves(&self.0, Streams::new(own | number)))
+            Ok(halves(&self.0, BiStream::new(own | number)))
         })
     }
 
     fn accept(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
         Box::pin(async move {
-            let found = self.either(|state| match &state.why {
-                Some(why) => Some(Err(LinkError::Closed(why.clone()))),
+            let found = self.wait_for(|state| match &state.reason {
+                Some(reason) => Some(Err(LinkError::Closed(reason.clone()))),
                 None => state.arrived.pop_front().map(Ok),
             });
             Ok(halves(&self.0, found.await?))
@@ -74,7 +73,7 @@ impl SessionTransport for Handle {
         Box::pin(self.ended())
     }
 
-    fn close(&self, why: &str) {
-        self.end().close(why);
+    fn close(&self, reason: &str) {
+        self.end().close(reason);
     }
 }

@@ -1,6 +1,6 @@
-//! One end of a simulated session, as its process holds it: what was heard last, what ended it, the streams that wait to be accepted.
-use super::ordering::{Lane, Piece, Streams};
-use super::routing::{Addresses, Process, STILL};
+//! The state of one end of a simulated session: keep-alive, close reason, and streams that wait to be accepted.
+use super::ordering::{BiStream, Direction, Frame};
+use super::routing::{Addresses, PAUSE_POLL_INTERVAL, Process};
 use crate::world::clock::Nanos;
 use link::limits::{IDLE_MAX, KEEP_ALIVE};
 use std::collections::{BTreeMap, VecDeque};
@@ -9,40 +9,40 @@ use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-pub(super) struct End {
+pub(super) struct SessionEnd {
     pub(super) addresses: Addresses,
     pub(super) here: Process,
     pub(super) there: Process,
-    other: Mutex<Weak<End>>,
-    state: Mutex<State>,
-    /// It ended, or a stream waits to be accepted.
+    other: Mutex<Weak<SessionEnd>>,
+    state: Mutex<SessionState>,
+    /// Notified when the session closes or a stream arrives.
     pub(super) changed: Notify,
 }
 
 #[derive(Default)]
-pub(super) struct State {
-    pub(super) why: Option<String>,
-    pub(super) heard: Nanos,
-    pub(super) arrived: VecDeque<Streams>,
+pub(super) struct SessionState {
+    pub(super) reason: Option<String>,
+    pub(super) last_received: Nanos,
+    pub(super) arrived: VecDeque<BiStream>,
     pub(super) streams: u64,
-    /// Halves of streams that wait, by number.
+    /// The wakers of blocked stream halves, by number.
     pub(super) waiting: BTreeMap<u64, Waker>,
 }
 
-/// The session is over when its process has let go of all of it.
-pub(super) struct Held(pub(super) Arc<End>);
+/// Closes the session when it is dropped.
+pub(super) struct CloseGuard(pub(super) Arc<SessionEnd>);
 
-impl End {
-    /// The two ends of a new session; each looks after itself.
-    pub(super) fn pair(addresses: &Addresses, dialler: Process, listener: Process) -> (Held, Held) {
-        let heard = addresses.world.time();
+impl SessionEnd {
+    /// Creates both ends of a session, each with a keep-alive task.
+    pub(super) fn pair(addresses: &Addresses, dialler: Process, listener: Process) -> (CloseGuard, CloseGuard) {
+        let last_received = addresses.world.time();
         let end = |here, there| {
             Arc::new(Self {
                 addresses: addresses.clone(),
                 here,
                 there,
                 other: Mutex::default(),
-                state: Mutex::new(State { heard, ..State::default() }),
+                state: Mutex::new(SessionState { last_received, ..SessionState::default() }),
                 changed: Notify::new(),
             })
         };
@@ -50,22 +50,22 @@ impl End {
         *one.other.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&two);
         *two.other.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&one);
         for (end, dials) in [(&one, true), (&two, false)] {
-            if addresses.lives(end.here) {
-                addresses.world.spawn_on(end.here.node, "session", keep(Arc::downgrade(end), dials));
+            if addresses.is_alive(end.here) {
+                addresses.world.spawn_on(end.here.node, "session", keep_alive(Arc::downgrade(end), dials));
             }
         }
-        (Held(one), Held(two))
+        (CloseGuard(one), CloseGuard(two))
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, SessionState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn why(&self) -> Option<String> {
-        self.lock().why.clone()
+    pub(super) fn reason(&self) -> Option<String> {
+        self.lock().reason.clone()
     }
 
-    /// Remembers whom to wake when the session ends.
+    /// Registers a waker for the session's close.
     pub(super) fn wait(&self, half: u64, waker: &Waker) {
         self.lock().waiting.insert(half, waker.clone());
     }
@@ -74,14 +74,14 @@ impl End {
         self.lock().waiting.remove(&half);
     }
 
-    /// It is over on this side. Gives whether it was not before.
-    fn finish(&self, why: &str) -> bool {
+    /// Closes this end. Returns false if it was already closed.
+    fn finish(&self, reason: &str) -> bool {
         let waiting = {
             let mut state = self.lock();
-            if state.why.is_some() {
+            if state.reason.is_some() {
                 return false;
             }
-            state.why = Some(why.to_owned());
+            state.reason = Some(reason.to_owned());
             state.arrived.clear();
             std::mem::take(&mut state.waiting)
         };
@@ -90,20 +90,20 @@ impl End {
         true
     }
 
-    /// Ends it here and tells the other side, which may not hear it.
-    pub(super) fn close(self: &Arc<Self>, why: &str) {
-        if self.finish(why) {
-            self.tell_closed(why.to_owned());
+    /// Closes this end and sends one close packet, which may be lost.
+    pub(super) fn close(self: &Arc<Self>, reason: &str) {
+        if self.finish(reason) {
+            self.send_close(reason.to_owned());
         }
     }
 
-    fn tell_closed(self: &Arc<Self>, why: String) {
+    fn send_close(self: &Arc<Self>, reason: String) {
         let end = self.clone();
         self.addresses.send(self.here, async move {
-            if end.addresses.network.travel(end.here.node, end.there.node, 3).await
+            if end.addresses.network.transmit(end.here.node, end.there.node, 3).await
                 && let Some(other) = end.peer()
             {
-                other.finish(&why);
+                other.finish(&reason);
             }
         });
     }
@@ -111,32 +111,32 @@ impl End {
     /// The other end, if its process lives.
     fn peer(&self) -> Option<Arc<Self>> {
         let other = self.other.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
-        other.filter(|other| self.addresses.lives(other.here))
+        other.filter(|other| self.addresses.is_alive(other.here))
     }
 
-    /// Brings something to the other end, and does `then` with it there.
-    pub(super) fn send(self: &Arc<Self>, print: u64, then: impl FnOnce(&Arc<Self>) + Send + 'static) {
-        if self.why().is_some() {
+    /// Sends a packet and calls `then` with the other end on arrival.
+    pub(super) fn send(self: &Arc<Self>, fingerprint: u64, then: impl FnOnce(&Arc<Self>) + Send + 'static) {
+        if self.reason().is_some() {
             return;
         }
         let end = self.clone();
         self.addresses.send(self.here, async move {
-            let wanted = || end.why().is_none();
-            if !end.addresses.carry(end.here, end.there.node, print, wanted).await {
+            let wanted = || end.reason().is_none();
+            if !end.addresses.deliver(end.here, end.there.node, fingerprint, wanted).await {
                 return;
             }
             match end.peer() {
-                Some(other) => match other.why() {
+                Some(other) => match other.reason() {
                     None => {
-                        other.lock().heard = end.addresses.world.time();
+                        other.lock().last_received = end.addresses.world.time();
                         then(&other);
                     }
-                    // It says again that it is over.
-                    Some(why) => other.tell_closed(why),
+                    // A closed end repeats its close packet.
+                    Some(reason) => other.send_close(reason),
                 },
-                // A process of a later life does not know the session, and says so; a dead one says nothing.
+                // A restarted process answers with a reset. A dead one does not answer.
                 None if end.addresses.listens(end.there.node) => {
-                    let back = end.addresses.network.travel(end.there.node, end.here.node, 4).await;
+                    let back = end.addresses.network.transmit(end.there.node, end.here.node, 4).await;
                     if back {
                         end.finish("reset by peer");
                     }
@@ -146,9 +146,9 @@ impl End {
         });
     }
 
-    /// Takes a piece of a stream that has arrived; the first piece brings the stream.
-    pub(super) fn arrive(self: &Arc<Self>, lane: &Arc<Lane>, number: u64, piece: Piece) {
-        let new = lane.arrive(number, piece);
+    /// Receives a stream frame. The first frame queues the stream for `accept`.
+    pub(super) fn arrive(self: &Arc<Self>, direction: &Arc<Direction>, number: u64, frame: Frame) {
+        let new = direction.arrive(number, frame);
         if let Some(streams) = new {
             self.lock().arrived.push_back(streams);
             self.changed.notify_waiters();
@@ -156,18 +156,18 @@ impl End {
     }
 }
 
-/// Shows that this side lives, and sees whether the other does.
-async fn keep(end: Weak<End>, dials: bool) {
+/// Sends keep-alives from the client, and enforces the idle timeout.
+async fn keep_alive(end: Weak<SessionEnd>, dials: bool) {
     let mut next = KEEP_ALIVE;
     loop {
         rt::sleep(next).await;
         let Some(end) = end.upgrade() else { return };
         let silent = {
             let state = end.lock();
-            if state.why.is_some() {
+            if state.reason.is_some() {
                 return;
             }
-            Duration::from_nanos(end.addresses.world.time().saturating_sub(state.heard))
+            Duration::from_nanos(end.addresses.world.time().saturating_sub(state.last_received))
         };
         if silent >= IDLE_MAX {
             end.finish(&format!("no packet was received for {} seconds", IDLE_MAX.as_secs()));
@@ -176,14 +176,14 @@ async fn keep(end: Weak<End>, dials: bool) {
         if dials {
             end.send(5, |other| other.send(6, |_| {}));
         }
-        next = KEEP_ALIVE.min(IDLE_MAX.saturating_sub(silent)).max(STILL);
+        next = KEEP_ALIVE.min(IDLE_MAX.saturating_sub(silent)).max(PAUSE_POLL_INTERVAL);
     }
 }
 
-impl Drop for Held {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
-        // A process that is killed says nothing.
-        if self.0.addresses.lives(self.0.here) {
+        // A killed process sends no close packet.
+        if self.0.addresses.is_alive(self.0.here) {
             self.0.close("the peer is gone");
         } else {
             self.0.finish("the process ended");

@@ -1,79 +1,78 @@
-//! The two ways of a simulated stream: pieces that may overtake each other are put in order again. It sends nothing.
+//! Restores the order of frames in each direction of a simulated stream.
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// The two lanes of a stream, as the side sees them that is to use them.
-pub(super) struct Streams {
+/// The outgoing and the incoming direction of a stream.
+pub(super) struct BiStream {
     pub(super) number: u64,
-    pub(super) out: Arc<Lane>,
-    pub(super) back: Arc<Lane>,
+    pub(super) out: Arc<Direction>,
+    pub(super) back: Arc<Direction>,
 }
 
-/// What travels.
-pub(super) enum Piece {
+pub(super) enum Frame {
     Bytes(Bytes),
-    /// The writer has said its last.
-    Last,
+    /// The end of the stream (FIN).
+    Fin,
 }
 
-/// One way of a stream.
+/// One direction of a stream.
 #[derive(Default)]
-pub(super) struct Lane(Mutex<Bed>);
+pub(super) struct Direction(Mutex<StreamBuffer>);
 
 #[derive(Default)]
-pub(super) struct Bed {
+pub(super) struct StreamBuffer {
     pub(super) sent: u64,
-    /// Sent and not read.
+    /// The number of bytes sent but not yet read.
     pub(super) unread: usize,
-    /// Arrived before what comes before it.
-    pub(super) early: BTreeMap<u64, Piece>,
+    /// Frames that arrived out of order.
+    pub(super) early: BTreeMap<u64, Frame>,
     pub(super) next: u64,
     pub(super) ready: VecDeque<Bytes>,
     pub(super) last: bool,
-    /// The reader has gone.
+    /// The reader was dropped.
     pub(super) stopped: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
-    /// The first piece brings the stream of this number, with this way back.
-    pub(super) brings: Option<(u64, Arc<Lane>)>,
+    /// The stream number and the reverse direction, which the peer gets with the first frame.
+    pub(super) opens: Option<(u64, Arc<Direction>)>,
 }
 
-impl Streams {
-    /// A new stream; its first bytes bring it to the other side.
+impl BiStream {
+    /// Creates a stream. The peer learns of it with the first frame.
     pub(super) fn new(number: u64) -> Self {
-        let (out, back) = (Arc::new(Lane::default()), Arc::new(Lane::default()));
-        out.lock().brings = Some((number, back.clone()));
+        let (out, back) = (Arc::new(Direction::default()), Arc::new(Direction::default()));
+        out.lock().opens = Some((number, back.clone()));
         Self { number, out, back }
     }
 }
 
-impl Lane {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Bed> {
+impl Direction {
+    pub(super) fn lock(&self) -> MutexGuard<'_, StreamBuffer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a piece; gives the stream that it brings.
-    pub(super) fn arrive(self: &Arc<Self>, number: u64, piece: Piece) -> Option<Streams> {
-        let mut bed = self.lock();
-        bed.early.insert(number, piece);
-        let mut brings = None;
+    /// Receives a frame. Returns the stream if this opens it.
+    pub(super) fn arrive(self: &Arc<Self>, number: u64, frame: Frame) -> Option<BiStream> {
+        let mut buffer = self.lock();
+        buffer.early.insert(number, frame);
+        let mut opens = None;
         loop {
-            let next = bed.next;
-            let Some(piece) = bed.early.remove(&next) else { break };
-            bed.next += 1;
-            brings = brings.or_else(|| bed.brings.take());
-            match piece {
-                Piece::Bytes(bytes) => bed.ready.push_back(bytes),
-                Piece::Last => bed.last = true,
+            let next = buffer.next;
+            let Some(frame) = buffer.early.remove(&next) else { break };
+            buffer.next += 1;
+            opens = opens.or_else(|| buffer.opens.take());
+            match frame {
+                Frame::Bytes(bytes) => buffer.ready.push_back(bytes),
+                Frame::Fin => buffer.last = true,
             }
         }
-        let reader = bed.reader.take();
-        drop(bed);
+        let reader = buffer.reader.take();
+        drop(buffer);
         if let Some(reader) = reader {
             reader.wake();
         }
-        brings.map(|(number, out)| Streams { number, out, back: self.clone() })
+        opens.map(|(number, out)| BiStream { number, out, back: self.clone() })
     }
 }

@@ -1,5 +1,5 @@
-//! All addresses of a simulated site, and the way of one packet between two processes: sent again while it is lost, and held while
-//! its receiver stands still. It knows nothing of sessions.
+//! Maps addresses to listeners and delivers packets between processes. A lost packet is retransmitted, and delivery
+//! waits while the receiver is paused.
 use crate::adapters::network::Network;
 use crate::world::World;
 use crate::world::trace::Node;
@@ -10,20 +10,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// One life of a process.
+/// One incarnation of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process {
     pub(super) node: Node,
-    pub(super) life: u32,
+    pub(super) incarnation: u32,
 }
 
-/// How long after a packet was lost it is sent again, at first and at most.
-const AGAIN_FIRST: Duration = Duration::from_millis(40);
-pub(super) const AGAIN_MAX: Duration = Duration::from_millis(1_000);
-/// How often a packet waits for a process that stands still.
-pub(super) const STILL: Duration = Duration::from_millis(20);
+/// The first and the maximum retransmission delay.
+const RETRANSMIT_MIN: Duration = Duration::from_millis(40);
+pub(super) const RETRANSMIT_MAX: Duration = Duration::from_millis(1_000);
+/// The interval for checking whether a paused process has resumed.
+pub(super) const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// All addresses of the site. Cloning it clones the handle.
+/// A shared handle to all listeners of a run.
 #[derive(Clone)]
 pub struct Addresses {
     pub world: World,
@@ -31,12 +31,12 @@ pub struct Addresses {
     open: Arc<Mutex<BTreeMap<String, Listener>>>,
 }
 
-/// Where one life of a process is dialled.
+/// A process that accepts sessions.
 #[derive(Clone)]
 pub(super) struct Listener {
     pub(super) process: Process,
     pub(super) peer: Peer,
-    pub(super) knocks: mpsc::UnboundedSender<IncomingSession>,
+    pub(super) accept_queue: mpsc::UnboundedSender<IncomingSession>,
 }
 
 impl Addresses {
@@ -45,12 +45,12 @@ impl Addresses {
         Self { world: world.clone(), network: network.clone(), open: Arc::default() }
     }
 
-    /// From now on whoever dials `address` is led to this listener.
+    /// Registers the listener at `address`, replacing the previous one.
     pub(super) fn open(&self, address: &str, listener: Listener) {
         self.lock().insert(address.to_owned(), listener);
     }
 
-    /// Who listened at the address last, living or not.
+    /// Returns the last listener at `address`, even if its process is dead.
     pub(super) fn at(&self, address: &str) -> Option<Listener> {
         self.lock().get(address).cloned()
     }
@@ -59,44 +59,44 @@ impl Addresses {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this life of a process goes on.
-    pub(super) fn lives(&self, process: Process) -> bool {
-        self.world.life(process.node) == process.life && !self.world.dying(process.node)
+    /// Whether the process is still alive.
+    pub(super) fn is_alive(&self, process: Process) -> bool {
+        self.world.incarnation(process.node) == process.incarnation && !self.world.dying(process.node)
     }
 
-    /// Whether any process is listening on the node: one that is, ends the sessions of those before it.
+    /// Whether a live process listens on the node. It resets the sessions of earlier processes.
     pub(super) fn listens(&self, node: Node) -> bool {
-        self.lock().values().any(|listener| listener.process.node == node && self.lives(listener.process))
+        self.lock().values().any(|listener| listener.process.node == node && self.is_alive(listener.process))
     }
 
-    /// Brings one packet there, sent again while it is lost and its sender lives and `wanted` says that it still matters.
-    pub(super) async fn carry(&self, from: Process, to: Node, print: u64, wanted: impl Fn() -> bool) -> bool {
-        let mut again = AGAIN_FIRST;
+    /// Delivers one packet. Retransmits it while the sender is alive and `wanted` returns true.
+    pub(super) async fn deliver(&self, from: Process, to: Node, fingerprint: u64, wanted: impl Fn() -> bool) -> bool {
+        let mut again = RETRANSMIT_MIN;
         loop {
-            if self.network.travel(from.node, to, print).await {
+            if self.network.transmit(from.node, to, fingerprint).await {
                 break;
             }
             rt::sleep(again).await;
-            again = (again * 2).min(AGAIN_MAX);
+            again = (again * 2).min(RETRANSMIT_MAX);
             while self.world.paused(from.node) {
-                rt::sleep(STILL).await;
+                rt::sleep(PAUSE_POLL_INTERVAL).await;
             }
-            if !self.lives(from) || !wanted() {
+            if !self.is_alive(from) || !wanted() {
                 return false;
             }
         }
         while self.world.paused(to) {
-            rt::sleep(STILL).await;
+            rt::sleep(PAUSE_POLL_INTERVAL).await;
         }
         true
     }
 
-    /// Sends one packet on its way. The way is the network's own: it does not end with its sender.
+    /// Spawns the delivery of a packet, which continues if the sender dies.
     pub(super) fn send<F>(&self, from: Process, task: F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if self.lives(from) {
+        if self.is_alive(from) {
             self.world.spawn_on(Node::default(), "packet", task);
         }
     }

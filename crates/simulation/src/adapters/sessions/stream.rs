@@ -1,6 +1,6 @@
-//! The halves of a simulated stream, as a process holds them: bytes go in pieces, and what is not read holds the writer back.
-use super::endpoint_state::{End, Held};
-use super::ordering::{Lane, Piece, Streams};
+//! The read and write halves of a simulated stream, with flow control.
+use super::endpoint_state::{CloseGuard, SessionEnd};
+use super::ordering::{BiStream, Direction, Frame};
 use crate::world::trace::hash;
 use bytes::{Buf, Bytes};
 use link::limits::STREAM_WINDOW_BYTES;
@@ -13,33 +13,32 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 const WINDOW: usize = STREAM_WINDOW_BYTES as usize;
 
-/// The halves that a process holds.
-pub(super) fn halves(held: &Arc<Held>, streams: Streams) -> (Writer, Reader) {
-    let Streams { number, out, back } = streams;
-    let writer = WriteHalf { held: held.clone(), lane: out, number: number << 1, done: false };
-    let reader = ReadHalf { held: held.clone(), lane: back, number: number << 1 | 1 };
+pub(super) fn halves(guard: &Arc<CloseGuard>, streams: BiStream) -> (Writer, Reader) {
+    let BiStream { number, out, back } = streams;
+    let writer = WriteHalf { guard: guard.clone(), direction: out, number: number << 1, done: false };
+    let reader = ReadHalf { guard: guard.clone(), direction: back, number: number << 1 | 1 };
     (Box::new(writer), Box::new(reader))
 }
 
 struct WriteHalf {
-    held: Arc<Held>,
-    lane: Arc<Lane>,
+    guard: Arc<CloseGuard>,
+    direction: Arc<Direction>,
     number: u64,
     done: bool,
 }
 
 impl WriteHalf {
-    fn end(&self) -> &Arc<End> {
-        &self.held.0
+    fn end(&self) -> &Arc<SessionEnd> {
+        &self.guard.0
     }
 
-    fn send(&self, number: u64, piece: Piece) {
-        let print = match &piece {
-            Piece::Bytes(bytes) => hash(bytes),
-            Piece::Last => 7,
+    fn send(&self, number: u64, frame: Frame) {
+        let fingerprint = match &frame {
+            Frame::Bytes(bytes) => hash(bytes),
+            Frame::Fin => 7,
         };
-        let lane = self.lane.clone();
-        self.end().send(print, move |other| other.arrive(&lane, number, piece));
+        let direction = self.direction.clone();
+        self.end().send(fingerprint, move |other| other.arrive(&direction, number, frame));
     }
 
     fn finish(&mut self) {
@@ -47,51 +46,51 @@ impl WriteHalf {
             return;
         }
         let number = {
-            let mut bed = self.lane.lock();
-            bed.sent += 1;
-            bed.sent - 1
+            let mut buffer = self.direction.lock();
+            buffer.sent += 1;
+            buffer.sent - 1
         };
-        self.send(number, Piece::Last);
+        self.send(number, Frame::Fin);
     }
 }
 
-fn broken(why: String) -> Error {
-    Error::new(ErrorKind::ConnectionReset, why)
+fn broken(reason: String) -> Error {
+    Error::new(ErrorKind::ConnectionReset, reason)
 }
 
 impl AsyncWrite for WriteHalf {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
-        if let Some(why) = self.end().why() {
-            return Poll::Ready(Err(broken(why)));
+        if let Some(reason) = self.end().reason() {
+            return Poll::Ready(Err(broken(reason)));
         }
         let (number, length) = {
-            let mut bed = self.lane.lock();
-            if bed.stopped || self.done {
+            let mut buffer = self.direction.lock();
+            if buffer.stopped || self.done {
                 return Poll::Ready(Err(broken("the stream was stopped".into())));
             }
-            let room = WINDOW.saturating_sub(bed.unread);
-            if room == 0 {
-                bed.writer = Some(context.waker().clone());
-                drop(bed);
+            let credit = WINDOW.saturating_sub(buffer.unread);
+            if credit == 0 {
+                buffer.writer = Some(context.waker().clone());
+                drop(buffer);
                 self.end().wait(self.number, context.waker());
                 return Poll::Pending;
             }
-            let length = bytes.len().min(room);
-            bed.unread += length;
-            bed.sent += 1;
-            (bed.sent - 1, length)
+            let length = bytes.len().min(credit);
+            buffer.unread += length;
+            buffer.sent += 1;
+            (buffer.sent - 1, length)
         };
-        self.send(number, Piece::Bytes(Bytes::copy_from_slice(&bytes[..length])));
+        self.send(number, Frame::Bytes(Bytes::copy_from_slice(&bytes[..length])));
         Poll::Ready(Ok(length))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Poll::Ready(self.end().why().map_or(Ok(()), |why| Err(broken(why))))
+        Poll::Ready(self.end().reason().map_or(Ok(()), |reason| Err(broken(reason))))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
         self.finish();
-        Poll::Ready(self.end().why().map_or(Ok(()), |why| Err(broken(why))))
+        Poll::Ready(self.end().reason().map_or(Ok(()), |reason| Err(broken(reason))))
     }
 }
 
@@ -103,57 +102,57 @@ impl Drop for WriteHalf {
 }
 
 struct ReadHalf {
-    held: Arc<Held>,
-    lane: Arc<Lane>,
+    guard: Arc<CloseGuard>,
+    direction: Arc<Direction>,
     number: u64,
 }
 
 impl AsyncRead for ReadHalf {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
-        let mut bed = self.lane.lock();
-        if let Some(first) = bed.ready.front_mut() {
+        let mut buffer = self.direction.lock();
+        if let Some(first) = buffer.ready.front_mut() {
             let length = first.len().min(into.remaining());
             into.put_slice(&first[..length]);
             first.advance(length);
             if first.is_empty() {
-                bed.ready.pop_front();
+                buffer.ready.pop_front();
             }
-            bed.unread = bed.unread.saturating_sub(length);
-            let writer = bed.writer.take();
-            drop(bed);
+            buffer.unread = buffer.unread.saturating_sub(length);
+            let writer = buffer.writer.take();
+            drop(buffer);
             if let Some(writer) = writer {
                 writer.wake();
             }
             return Poll::Ready(Ok(()));
         }
-        if bed.last {
+        if buffer.last {
             return Poll::Ready(Ok(()));
         }
-        if let Some(why) = self.held.0.why() {
-            return Poll::Ready(Err(broken(why)));
+        if let Some(reason) = self.guard.0.reason() {
+            return Poll::Ready(Err(broken(reason)));
         }
-        bed.reader = Some(context.waker().clone());
-        drop(bed);
-        self.held.0.wait(self.number, context.waker());
+        buffer.reader = Some(context.waker().clone());
+        drop(buffer);
+        self.guard.0.wait(self.number, context.waker());
         Poll::Pending
     }
 }
 
 impl Drop for ReadHalf {
     fn drop(&mut self) {
-        let end = &self.held.0;
+        let end = &self.guard.0;
         end.forget(self.number);
         let over = {
-            let bed = self.lane.lock();
-            bed.last && bed.ready.is_empty()
+            let buffer = self.direction.lock();
+            buffer.last && buffer.ready.is_empty()
         };
         if !over {
-            let lane = self.lane.clone();
+            let direction = self.direction.clone();
             end.send(8, move |_| {
-                let mut bed = lane.lock();
-                bed.stopped = true;
-                let writer = bed.writer.take();
-                drop(bed);
+                let mut buffer = direction.lock();
+                buffer.stopped = true;
+                let writer = buffer.writer.take();
+                drop(buffer);
                 if let Some(writer) = writer {
                     writer.wake();
                 }

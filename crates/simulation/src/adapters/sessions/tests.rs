@@ -1,4 +1,4 @@
-//! The exam of all that stands for sessions in a simulation: over a network that loses, cuts and falls silent, and processes that die.
+//! The contract test of simulated sessions and of QUIC, under packet loss, partitions and process crashes.
 use super::*;
 use crate::adapters::network::Network;
 use crate::adapters::quic::{Identities, Quic, Sockets};
@@ -15,33 +15,33 @@ const SERVER: Node = Node(1);
 const DIALLER: Node = Node(2);
 const AT: &str = "10.0.0.1:7443";
 
-/// What stands for sessions.
+/// The implementation under test.
 #[derive(Clone, Copy, Debug)]
-enum Kind {
-    Twin,
+enum Implementation {
+    Simulated,
     Quic,
 }
 
-const KINDS: [Kind; 2] = [Kind::Twin, Kind::Quic];
+const KINDS: [Implementation; 2] = [Implementation::Simulated, Implementation::Quic];
 
 #[derive(Clone)]
-struct Site {
+struct Fixture {
     world: World,
     addresses: Addresses,
     quic: Arc<Quic>,
-    kind: Kind,
+    kind: Implementation,
     said: Arc<Mutex<Vec<String>>>,
 }
 
-fn site(kind: Kind, seed: u64) -> Site {
+fn fixture(kind: Implementation, seed: u64) -> Fixture {
     let world = World::new(seed, Order::Random);
     let network = Network::new(&world, 1_000_000);
     let authority = Arc::new(Authority::open(CERTIFICATE, KEY).expect("the fixed authority can be read"));
     let quic = Quic { sockets: Sockets::new(&world, &network), identities: Identities::new(&authority) };
-    Site { addresses: Addresses::new(&world, &network), world, quic: Arc::new(quic), kind, said: Arc::default() }
+    Fixture { addresses: Addresses::new(&world, &network), world, quic: Arc::new(quic), kind, said: Arc::default() }
 }
 
-impl Site {
+impl Fixture {
     fn say(&self, text: impl std::fmt::Display) {
         self.said.lock().expect("one thread").push(text.to_string());
     }
@@ -49,8 +49,8 @@ impl Site {
     fn endpoint(&self, node: Node, peer: Peer, address: &str) -> Arc<dyn Sessions> {
         let serves = (node == SERVER).then_some(address);
         match self.kind {
-            Kind::Twin => Arc::new(Endpoint::new(&self.addresses, node, peer, serves)),
-            Kind::Quic => {
+            Implementation::Simulated => Arc::new(Endpoint::new(&self.addresses, node, peer, serves)),
+            Implementation::Quic => {
                 let address = address.parse().expect("an address");
                 Arc::new(self.quic.endpoint(node, &peer, address).expect("an endpoint"))
             }
@@ -61,14 +61,14 @@ impl Site {
         self.endpoint(DIALLER, peer, "10.0.0.2:7443")
     }
 
-    /// A server that gives back what it is sent.
+    /// An echo server.
     fn serve(&self) {
-        let site = self.clone();
+        let fixture = self.clone();
         self.world.spawn_on(SERVER, "server", async move {
-            let endpoint = site.endpoint(SERVER, Peer::Member("m1".into()), AT);
-            while let Some(knock) = endpoint.accept().await {
+            let endpoint = fixture.endpoint(SERVER, Peer::Member("m1".into()), AT);
+            while let Some(incoming) = endpoint.accept().await {
                 rt::spawn("session", async move {
-                    let Ok(session) = knock.await else { return };
+                    let Ok(session) = incoming.await else { return };
                     while let Ok((mut sender, mut receiver)) = session.accept().await {
                         rt::spawn("echo", async move {
                             let mut bytes = Vec::new();
@@ -103,12 +103,12 @@ async fn echo(session: &Session, bytes: &[u8]) -> Result<usize, LinkError> {
 #[test]
 fn bytes_arrive_whole_and_in_order_whatever_is_lost() {
     for (kind, seed) in KINDS.into_iter().flat_map(|kind| (0..20).map(move |seed| (kind, seed))) {
-        let site = site(kind, seed);
+        let fixture = fixture(kind, seed);
         // QUIC has five seconds for a handshake of several datagrams.
-        site.addresses.network.set_loss(if matches!(kind, Kind::Twin) { 200 } else { 60 });
-        site.serve();
-        let inside = site.clone();
-        site.world.spawn_on(DIALLER, "dialler", async move {
+        fixture.addresses.network.set_loss(if matches!(kind, Implementation::Simulated) { 200 } else { 60 });
+        fixture.serve();
+        let inside = fixture.clone();
+        fixture.world.spawn_on(DIALLER, "dialler", async move {
             let endpoint = inside.dialler(Peer::Node("n1".into()));
             let session = endpoint.connect(AT).await.expect("connects");
             inside.say(session.peer());
@@ -116,26 +116,26 @@ fn bytes_arrive_whole_and_in_order_whatever_is_lost() {
             let bytes: Vec<u8> = (0..400_000_u32).map(|number| number as u8).collect();
             inside.say(format!("{:?}", echo(&session, &bytes).await));
         });
-        site.run(60);
-        assert_eq!(site.said(), ["member m1", "Ok(400004)"], "{kind:?}, seed {seed}");
+        fixture.run(60);
+        assert_eq!(fixture.said(), ["member m1", "Ok(400004)"], "{kind:?}, seed {seed}");
     }
 }
 
 #[test]
 fn silence_ends_a_session_on_both_sides_and_a_new_life_ends_the_old_one() {
     for kind in KINDS {
-        let site = site(kind, 1);
-        site.serve();
-        let inside = site.clone();
-        site.world.spawn_on(DIALLER, "dialler", async move {
+        let fixture = fixture(kind, 1);
+        fixture.serve();
+        let inside = fixture.clone();
+        fixture.world.spawn_on(DIALLER, "dialler", async move {
             let endpoint = inside.dialler(Peer::Member("m2".into()));
             let session = endpoint.connect(AT).await.expect("connects");
-            // The other side has to hear of it first.
+            // Wait until the other side has received it.
             rt::sleep(Duration::from_millis(100)).await;
             inside.addresses.network.cut(DIALLER, SERVER);
             let began = rt::now();
             inside.say(session.closed().await);
-            // QUIC counts from what came last, and the server, which hears nothing, still sends for an idle time.
+            // QUIC's idle timer starts at the last received packet, and the server keeps sending for one idle timeout.
             assert!(rt::now().since(began) <= IDLE_MAX * 3);
             inside.addresses.network.heal();
             let session = endpoint.connect(AT).await.expect("connects again");
@@ -143,8 +143,8 @@ fn silence_ends_a_session_on_both_sides_and_a_new_life_ends_the_old_one() {
             inside.say(endpoint.connect(AT).await.expect_err("nobody is there"));
             inside.say(session.closed().await);
         });
-        site.run(60);
-        let said = site.said();
+        fixture.run(60);
+        let said = fixture.said();
         assert!(said[0].contains("no packet was received for 7 seconds"), "{said:?}");
         assert!(said[1].contains("no answer in 5 seconds"), "{said:?}");
         assert!(said[2].contains("no packet was received"), "{said:?}");
@@ -154,55 +154,55 @@ fn silence_ends_a_session_on_both_sides_and_a_new_life_ends_the_old_one() {
 #[test]
 fn a_process_that_was_started_again_ends_the_sessions_of_its_former_life() {
     for kind in KINDS {
-        let site = site(kind, 2);
-        site.serve();
-        let inside = site.clone();
-        site.world.spawn_on(DIALLER, "dialler", async move {
+        let fixture = fixture(kind, 2);
+        fixture.serve();
+        let inside = fixture.clone();
+        fixture.world.spawn_on(DIALLER, "dialler", async move {
             let endpoint = inside.dialler(Peer::Member("m2".into()));
             let session = endpoint.connect(AT).await.expect("connects");
             inside.say("connected");
             inside.say(session.closed().await);
         });
-        site.run(3);
-        assert_eq!(site.said(), ["connected"]);
-        site.world.enter(|| site.world.kill(SERVER));
-        site.serve();
-        site.run(9);
-        assert!(site.said()[1].contains("reset by peer"), "{:?}", site.said());
+        fixture.run(3);
+        assert_eq!(fixture.said(), ["connected"]);
+        fixture.world.enter(|| fixture.world.kill(SERVER));
+        fixture.serve();
+        fixture.run(9);
+        assert!(fixture.said()[1].contains("reset by peer"), "{:?}", fixture.said());
     }
 }
 
 #[test]
 fn quic_sends_the_same_bytes_at_every_run() {
     let digest = || {
-        let site = site(Kind::Quic, 3);
-        site.addresses.network.set_loss(50);
-        site.serve();
-        let inside = site.clone();
-        site.world.spawn_on(DIALLER, "dialler", async move {
+        let fixture = fixture(Implementation::Quic, 3);
+        fixture.addresses.network.set_loss(50);
+        fixture.serve();
+        let inside = fixture.clone();
+        fixture.world.spawn_on(DIALLER, "dialler", async move {
             let endpoint = inside.dialler(Peer::Node("n1".into()));
             let session = endpoint.connect(AT).await.expect("connects");
             inside.say(format!("{:?}", echo(&session, &[7; 100_000]).await));
         });
-        site.run(20);
-        assert_eq!(site.said(), ["Ok(100004)"]);
-        site.world.with_trace(|trace| (trace.digest(), trace.count()))
+        fixture.run(20);
+        assert_eq!(fixture.said(), ["Ok(100004)"]);
+        fixture.world.with_trace(|trace| (trace.digest(), trace.count()))
     };
     assert_eq!(digest(), digest());
 }
 
 #[test]
 fn a_session_of_quic_goes_on_when_its_dialler_gets_another_address() {
-    let site = site(Kind::Quic, 4);
-    site.serve();
-    let inside = site.clone();
-    site.world.spawn_on(DIALLER, "dialler", async move {
+    let fixture = fixture(Implementation::Quic, 4);
+    fixture.serve();
+    let inside = fixture.clone();
+    fixture.world.spawn_on(DIALLER, "dialler", async move {
         let endpoint = inside.dialler(Peer::Node("n1".into()));
         let session = endpoint.connect(AT).await.expect("connects");
         inside.say(format!("{:?}", echo(&session, &[7; 100]).await));
         inside.quic.sockets.migrate(DIALLER);
         inside.say(format!("{:?}", echo(&session, &[7; 300_000]).await));
     });
-    site.run(30);
-    assert_eq!(site.said(), ["Ok(104)", "Ok(300004)"]);
+    fixture.run(30);
+    assert_eq!(fixture.said(), ["Ok(104)", "Ok(300004)"]);
 }

@@ -1,19 +1,19 @@
-//! How the clients of `verbs` read.
-use super::place::{MAPS, PLACE, asked, map};
-use crate::workloads::worker::Worker;
+//! The reads of the workload `verbs`.
+use super::fixtures::{MAPS, VERBS_NAMESPACE, map, new_request};
+use crate::workloads::worker::WorkloadClient;
 use serde_json::Value;
 
 const HALVES: [&str; 2] = ["left", "right"];
 const PAGES_MAX: u32 = 8;
 
-pub(super) async fn get(worker: &mut Worker) {
+pub(super) async fn get(worker: &mut WorkloadClient) {
     let path = format!("{MAPS}/{}", map(worker));
-    let asked = asked(worker, "GET", &path, Value::Null);
-    worker.send(asked).await;
+    let request = new_request(worker, "GET", &path, Value::Null);
+    worker.send(request).await;
 }
 
-/// Whole, a half, page by page, or as it was at a revision that has been.
-pub(super) async fn list(worker: &mut Worker) {
+/// Lists all ConfigMaps, by label or in pages, and then lists them at a past revision.
+pub(super) async fn list(worker: &mut WorkloadClient) {
     let half = *worker.random.pick(&HALVES);
     let mut path = match worker.random.below(4) {
         0 => MAPS.to_owned(),
@@ -22,7 +22,7 @@ pub(super) async fn list(worker: &mut Worker) {
     };
     let pages = path.contains("limit=");
     for _ in 0..PAGES_MAX {
-        let one = asked(worker, "GET", &path, Value::Null);
+        let one = new_request(worker, "GET", &path, Value::Null);
         let Some((200, list)) = worker.send(one).await else { return };
         let next = list["metadata"]["continue"].as_str().unwrap_or_default();
         if next.is_empty() || !pages {
@@ -33,16 +33,16 @@ pub(super) async fn list(worker: &mut Worker) {
         }
         path = format!("{MAPS}?limit=2&continue={next}");
     }
-    let past = asked(worker, "GET", &path, Value::Null);
+    let past = new_request(worker, "GET", &path, Value::Null);
     worker.send(past).await;
 }
 
-/// From the revision of a list on, for a few seconds.
-pub(super) async fn watch(worker: &mut Worker) {
+/// Watches for a few seconds, starting at the revision of a list.
+pub(super) async fn watch(worker: &mut WorkloadClient) {
     let Some((200, list)) = worker.ask("GET", MAPS, Value::Null).await else { return };
     let from = list["metadata"]["resourceVersion"].as_str().and_then(|word| word.parse().ok());
     let Some(from) = from else { return };
     let label = worker.random.chance(500).then(|| ("half", *worker.random.pick(&HALVES)));
     let seconds = worker.random.between(1, 4);
-    worker.watch(("configmaps", MAPS, PLACE), label, from, seconds).await;
+    worker.watch(("configmaps", MAPS, VERBS_NAMESPACE), label, from, seconds).await;
 }

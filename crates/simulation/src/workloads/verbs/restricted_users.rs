@@ -1,17 +1,17 @@
-//! The clients of `verbs` that may change ConfigMaps of one namespace and nothing else: what they may, and what they try.
-use super::place::{self, ACCOUNT, BESIDE, MAPS, SCALED, USER, asked, body, map, updater};
+//! Allowed and forbidden requests of users that may access only the ConfigMaps of one namespace.
+use super::fixtures::{self, ACCOUNT, FORBIDDEN_NAMESPACE, MAPS, SCALED, USER, body, map, new_request, updater};
 use crate::harness::api_client::{ApiRequest, DEFAULT_USER};
-use crate::workloads::worker::Worker;
+use crate::workloads::worker::WorkloadClient;
 use serde_json::{Value, json};
 
-/// Asks for a token of a service account, and works with it.
-pub(super) async fn token(worker: &mut Worker) {
+/// Requests a service account token, and uses it for one allowed and one forbidden request.
+pub(super) async fn token(worker: &mut WorkloadClient) {
     let path = format!("/api/v1/namespaces/verbs/serviceaccounts/{ACCOUNT}/token");
     let request =
         json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 600}});
     let token = match worker.ask("POST", &path, request).await {
         Some((201, answer)) => answer["status"]["token"].as_str().unwrap_or_default().to_owned(),
-        Some((404, _)) => return place::found(worker).await,
+        Some((404, _)) => return fixtures::set_up(worker).await,
         _ => return,
     };
     let one = change(worker, MAPS);
@@ -20,32 +20,32 @@ pub(super) async fn token(worker: &mut Worker) {
     worker.send(ApiRequest { token, ..other }).await;
 }
 
-/// What the user may, as they are or in whose name somebody asks who may everything.
-pub(super) async fn within(worker: &mut Worker) {
-    let asked = change(worker, MAPS);
-    let asked = disguised(worker, asked);
-    worker.send(asked).await;
+/// Sends an allowed request, as the user or as an administrator who impersonates the user.
+pub(super) async fn send_allowed(worker: &mut WorkloadClient) {
+    let request = change(worker, MAPS);
+    let request = as_restricted_user(worker, request);
+    worker.send(request).await;
 }
 
-/// What the user may not.
-pub(super) async fn beyond(worker: &mut Worker) {
-    let asked = forbidden(worker);
-    let asked = disguised(worker, asked);
-    worker.send(asked).await;
+/// Sends a forbidden request.
+pub(super) async fn send_forbidden(worker: &mut WorkloadClient) {
+    let request = forbidden(worker);
+    let request = as_restricted_user(worker, request);
+    worker.send(request).await;
 }
 
-fn disguised(worker: &mut Worker, asked: ApiRequest) -> ApiRequest {
-    if asked.acts_as.is_empty() && worker.random.chance(400) {
-        return ApiRequest { acts_as: USER.into(), ..asked };
+fn as_restricted_user(worker: &mut WorkloadClient, request: ApiRequest) -> ApiRequest {
+    if request.acts_as.is_empty() && worker.random.chance(400) {
+        return ApiRequest { acts_as: USER.into(), ..request };
     }
-    ApiRequest { user: USER.into(), ..asked }
+    ApiRequest { user: USER.into(), ..request }
 }
 
-/// A write or a read of ConfigMaps there.
-fn change(worker: &mut Worker, maps: &str) -> ApiRequest {
-    let (who, name) = (updater(worker), map(worker));
-    let body = body(worker, who, json!({"name": name}));
-    let (one, by) = (format!("{maps}/{name}"), format!("?fieldManager={who}"));
+/// Builds a random read or write of the ConfigMaps at the path `maps`.
+fn change(worker: &mut WorkloadClient, maps: &str) -> ApiRequest {
+    let (manager, name) = (updater(worker), map(worker));
+    let body = body(worker, manager, json!({"name": name}));
+    let (one, by) = (format!("{maps}/{name}"), format!("?fieldManager={manager}"));
     let (method, path, body, kind) = match worker.random.below(6) {
         0 => ("POST", format!("{maps}{by}"), body, "json"),
         1 => ("PUT", format!("{one}{by}"), body, "json"),
@@ -54,11 +54,11 @@ fn change(worker: &mut Worker, maps: &str) -> ApiRequest {
         4 => ("GET", one, Value::Null, "json"),
         _ => ("GET", maps.to_owned(), Value::Null, "json"),
     };
-    ApiRequest { content_type: format!("application/{kind}"), ..asked(worker, method, &path, body) }
+    ApiRequest { content_type: format!("application/{kind}"), ..new_request(worker, method, &path, body) }
 }
 
-/// The same elsewhere; other kinds; more rights; another's name.
-fn forbidden(worker: &mut Worker) -> ApiRequest {
+/// Builds a forbidden request: another namespace, another kind, privilege escalation or impersonation.
+fn forbidden(worker: &mut WorkloadClient) -> ApiRequest {
     let rbac = "/apis/rbac.authorization.k8s.io/v1";
     let subjects = json!([{"kind": "User", "name": USER, "apiGroup": "rbac.authorization.k8s.io"}]);
     let reference = json!({"kind": "ClusterRole", "name": "cluster-admin", "apiGroup": "rbac.authorization.k8s.io"});
@@ -68,11 +68,11 @@ fn forbidden(worker: &mut Worker) -> ApiRequest {
     };
     let named = |kind: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "taken"}});
     let (method, path, body) = match worker.random.below(11) {
-        0..=2 => return change(worker, &format!("/api/v1/namespaces/{BESIDE}/configmaps")),
+        0..=2 => return change(worker, &format!("/api/v1/namespaces/{FORBIDDEN_NAMESPACE}/configmaps")),
         3 => {
-            let asked = change(worker, MAPS);
-            // Who may not act in another's name gets nothing, not even what is theirs.
-            return ApiRequest { acts_as: DEFAULT_USER.into(), user: USER.into(), ..asked };
+            let request = change(worker, MAPS);
+            // A forbidden impersonation fails even if the user may make the request itself.
+            return ApiRequest { acts_as: DEFAULT_USER.into(), user: USER.into(), ..request };
         }
         4 => ("POST", "/api/v1/namespaces/verbs/secrets".into(), named("Secret")),
         5 => ("POST", "/api/v1/namespaces".into(), named("Namespace")),
@@ -82,5 +82,5 @@ fn forbidden(worker: &mut Worker) -> ApiRequest {
         9 => ("GET", "/api/v1/configmaps".into(), Value::Null),
         _ => ("PUT", format!("{SCALED}/scale"), json!({"metadata": {"name": "scaled"}, "spec": {"replicas": 9}})),
     };
-    asked(worker, method, &path, body)
+    new_request(worker, method, &path, body)
 }
