@@ -211,7 +211,7 @@ async fn metrics_have_the_names_of_kubernetes() {
     ] {
         assert!(page.lines().any(|known| known == line), "{line} is not in\n{page}");
     }
-    assert!(!page.contains("no.group"), "nobody makes series by asking for what is not there");
+    assert!(!page.contains("no.group"), "unknown resources create no series");
     let mut buckets = page.lines().filter(|line| {
         line.starts_with("apiserver_request_duration_seconds_bucket") && line.contains("verb=\"GET\",version=\"v1\"")
     });

@@ -186,7 +186,7 @@ async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
     );
     let spec = &widget["properties"]["spec"];
     assert_eq!(spec["required"], json!(["n"]), "what may be null is not required");
-    assert_eq!(spec["properties"]["p"], json!({}), "of what may be null no type is told");
+    assert_eq!(spec["properties"]["p"], json!({}), "a nullable field has no type");
     assert_eq!(spec["properties"]["any"], json!({"x-kubernetes-preserve-unknown-fields": true}));
     assert_eq!(spec["properties"]["port"], json!({"x-kubernetes-int-or-string": true}));
     assert_eq!(spec["properties"]["list"]["x-kubernetes-list-map-keys"], json!(["k"]));

@@ -229,7 +229,7 @@ async fn every_recorded_exchange_goes_as_recorded() {
         let found = compare(&exchange, &reply, &mut given);
         let listed = DIFFERS.iter().any(|(label, _)| *label == exchange.label);
         if found.is_empty() && listed {
-            wrong.push(format!("{number} {}: goes as recorded: take it out of the list", exchange.label));
+            wrong.push(format!("{number} {}: matches the recording: remove it from DIFFERS", exchange.label));
         }
         if !found.is_empty() && !listed {
             wrong.push(format!("{number} {}\n    {}", exchange.label, found.join("\n    ")));

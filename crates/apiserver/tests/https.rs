@@ -199,7 +199,7 @@ async fn what_is_in_flight_is_answered_before_the_end() {
     rt::sleep(Duration::from_millis(200)).await;
     let stopping = rt::spawn("stop", https.server.stop());
     rt::sleep(Duration::from_millis(200)).await;
-    assert!(tokio::net::TcpStream::connect(address).await.is_err(), "nobody new is let in");
+    assert!(tokio::net::TcpStream::connect(address).await.is_err(), "new connections are refused");
     stream.write_all(&body.as_bytes()[5..]).await.expect("written");
     let mut answer = Vec::new();
     let read = rt::timeout(Duration::from_secs(4), stream.read_to_end(&mut answer)).await;

@@ -108,7 +108,7 @@ async fn watch_events(api: &ApiServer, path: &str) -> Vec<Value> {
         user: Some(UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
-    let Content::Chunks(mut chunks) = api.handle(request).await.content else { panic!("{path} is no watch") };
+    let Content::Chunks(mut chunks) = api.handle(request).await.content else { panic!("{path} is not a watch") };
     let mut text = Vec::new();
     while let Some(Some(chunk)) = chunks.next().now_or_never() {
         text.extend_from_slice(&chunk);

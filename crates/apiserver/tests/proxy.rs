@@ -220,7 +220,7 @@ async fn what_is_asked_of_a_kubelet_is_answered_or_refused() {
     made(ask(&api, "POST", "/api/v1/nodes", &[], node.to_string()).await);
     let get = async |path: &str| ask(&api, "GET", &format!("/api/v1/nodes/{path}"), &[], "").await;
     let reply = get("n1/proxy/healthz").await;
-    assert_eq!(reply.code, 503, "nobody has heard of it yet: {}", reply.body);
+    assert_eq!(reply.code, 503, "the node has not reported yet: {}", reply.body);
     let merge = ["Content-Type: application/merge-patch+json"];
     let ready = r#"{"status": {"conditions": [{"type": "Ready", "status": "True"}]}}"#;
     assert_eq!(ask(&api, "PATCH", "/api/v1/nodes/n1/status", &merge, ready).await.code, 200);

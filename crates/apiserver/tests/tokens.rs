@@ -189,7 +189,7 @@ async fn forged_and_late_tokens_are_refused() {
     }
     let header = format!("Authorization: Bearer {late}");
     let reply = ask_as(&server, None, "GET", "/version", &[&header], "").await;
-    assert_eq!(reply.code, 401, "a bad token is not nobody");
+    assert_eq!(reply.code, 401, "an invalid token is not anonymous");
     let want = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": "Unauthorized", "reason": "Unauthorized", "code": 401});
     assert_eq!(reply.json(), want);
 }

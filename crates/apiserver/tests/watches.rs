@@ -167,14 +167,14 @@ async fn a_watch_ends_when_its_definition_says_something_else() {
     let one = format!("{DEFINITIONS}/boats.rutter.dev");
     // A label on the definition does not change the kind.
     assert_eq!(ask(&api, "PATCH", &one, &[MERGE], r#"{"metadata": {"labels": {"a": "b"}}}"#).await.code, 200);
-    assert!(first.next().now_or_never().is_none(), "it goes on");
+    assert!(first.next().now_or_never().is_none(), "the watch continues");
     let less = definition(&[("v1", true), ("v2", false)]).to_string();
     let changed = ask(&api, "PATCH", &one, &[MERGE], less).await;
     assert_eq!(changed.code, 200, "{}", changed.body);
     assert!(to_the_end(second).await.is_empty() && to_the_end(first).await.is_empty());
     assert_eq!(ask(&api, "GET", &format!("{v2}?watch=1"), &[], "").await.code, 404);
     let mut again = open(&api, &format!("{BOATS}?watch=1"), FORMS[0]).await;
-    assert!(again.next().now_or_never().is_none(), "the version that is left is watched anew");
+    assert!(again.next().now_or_never().is_none(), "the remaining version can be watched again");
 }
 
 /// A stalled watcher blocks no writer, and later gets the missed events from the log.

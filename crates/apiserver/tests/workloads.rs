@@ -133,7 +133,7 @@ async fn pods_are_given_time_to_end_where_they_run() {
     assert_eq!(
         ask(&server, "GET", &format!("{PODS}/free"), &[], "").await.code,
         404,
-        "an unscheduled pod goes at once"
+        "an unscheduled pod is removed at once"
     );
     send(&server, "POST", PODS, pod("p")).await;
     bind(&server, "p").await;

@@ -17,7 +17,7 @@ fn bench(arguments: &[&str]) -> Value {
 
 fn assert_numbers(found: &Value, fields: &[&str]) {
     for field in fields {
-        assert!(found[*field].is_number(), "{field} is no number: {found}");
+        assert!(found[*field].is_number(), "{field} is not a number: {found}");
     }
 }
 

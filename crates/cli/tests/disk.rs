@@ -196,7 +196,7 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
             "{name}"
         );
         assert!(replayed["from"].as_u64() > Some(0), "from a base: {replayed}");
-        let early = replay(&members.home(name), &["--to", "1"]).expect_err("it is gone");
+        let early = replay(&members.home(name), &["--to", "1"]).expect_err("the revision is not retained");
         assert!(early.contains("the first revision that is kept is") && early.contains("--to"), "{early}");
         std::fs::remove_dir_all(members.home(name).join("state")).expect("the checkpoint is deleted");
     }

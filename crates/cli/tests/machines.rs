@@ -74,7 +74,7 @@ impl Machines {
     }
 
     fn ended(&mut self, name: &str) -> Option<i32> {
-        let status = self.running.get_mut(name)?.try_wait().expect("it can be asked")?;
+        let status = self.running.get_mut(name)?.try_wait().expect("the child can be polled")?;
         Some(status.code().unwrap_or(-1))
     }
 

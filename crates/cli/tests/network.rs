@@ -95,7 +95,7 @@ impl Hosts {
         command.stdout(printed.try_clone().expect("a file")).stderr(printed);
         let mut child = self.topology.run(host, move || command.spawn()).expect("it starts");
         eventually(&format!("{host} serves"), || {
-            let (ended, printed) = (child.try_wait().expect("it can be asked"), self.printed(host));
+            let (ended, printed) = (child.try_wait().expect("the child can be polled"), self.printed(host));
             assert_eq!(ended, None, "{printed}");
             (printed.contains("serves the API") || printed.contains("runs pods")).then_some(())
         });

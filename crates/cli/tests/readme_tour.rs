@@ -128,7 +128,7 @@ fn kill_the_leader_and_go_on(cluster: &Cluster) {
     let (name, pid, _) = eventually("there is a leader", || cluster.members().into_iter().find(|(_, _, leads)| *leads));
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL)
         .expect("it can be killed");
-    eventually("kubectl goes on", || {
+    eventually("kubectl can write again", || {
         let output = cluster.try_kubectl(&any_kubectl(), &["create", "configmap", "after-the-kill"]);
         (output.status.success() || text(&output.stderr).contains("already exists")).then_some(())
     });

@@ -149,7 +149,7 @@ fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Rec
     assert!(connections.iter().all(|connections| *connections >= 2), "the watches were interrupted");
     let counter = reference.at(u64::MAX).get(COUNTER.0, COUNTER.1, COUNTER.2).expect("the counter").value();
     let count: usize = counter["data"]["count"].as_str().and_then(|count| count.parse().ok()).expect("a count");
-    println!("the counter stands at {count}");
+    println!("the counter is {count}");
     assert!(count >= 20, "it was counted");
     for name in MEMBERS.into_iter().chain(NODES) {
         assert!(!processes.printed(name).contains("panicked"), "{name}: {}", processes.printed(name));

@@ -208,7 +208,7 @@ async fn a_node_leads_nobody_to_loopback() {
     let (resource, namespace, name) = ("pods".into(), "ns".into(), "mine".into());
     agent.say(FromNode::Status { id: 1, resource, namespace, name, uid, status }).await;
     let told = agent.hear().await;
-    assert!(told.starts_with("reported 1 \"127.0.0.1\" is no address"), "{told}");
+    assert!(told.starts_with("reported 1 \"127.0.0.1\" is not a valid address"), "{told}");
 }
 
 #[tokio::test]

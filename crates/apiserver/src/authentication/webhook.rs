@@ -98,14 +98,14 @@ mod tests {
     #[test]
     fn a_token_for_others_proves_nothing() {
         let requested = ["here".to_owned()];
-        for (returned, wanted) in [
+        for (returned, expected) in [
             (json!([]), Some(vec![])),
             (json!(["there", "here"]), Some(vec!["here".to_owned()])),
             (json!(["there"]), None),
         ] {
             let status = json!({"authenticated": true, "user": {"username": "a"}, "audiences": returned});
             let known = parse_status(&status, &requested).expect("no refusal");
-            assert_eq!(known.map(|known| known.audiences), wanted, "{returned}");
+            assert_eq!(known.map(|known| known.audiences), expected, "{returned}");
         }
     }
 }

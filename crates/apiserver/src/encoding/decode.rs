@@ -24,10 +24,10 @@ pub struct Decoded {
 /// # Errors
 /// 415 for an unsupported media type. 400 for a malformed body or, under Strict, for unknown and duplicate fields.
 pub async fn object(request: &ResourceRequest, validation: FieldValidation) -> Result<Decoded, Status> {
-    let form = negotiation::body_format(request.http.header(CONTENT_TYPE))?;
+    let format = negotiation::body_format(request.http.header(CONTENT_TYPE))?;
     let kind = request.kind.clone();
     let (value, field_errors) =
-        decode_blocking(form, &request.http.body, move |bytes| decode_object(&kind, form, bytes)).await?;
+        decode_blocking(format, &request.http.body, move |bytes| decode_object(&kind, format, bytes)).await?;
     Ok(Decoded { value, warnings: apply_field_validation(&request.kind, validation, field_errors)? })
 }
 
@@ -36,11 +36,11 @@ pub async fn object(request: &ResourceRequest, validation: FieldValidation) -> R
 /// # Errors
 /// The error of `read`.
 pub async fn decode_blocking<T: Send + 'static>(
-    form: BodyFormat,
+    format: BodyFormat,
     body: &Bytes,
     read: impl FnOnce(&[u8]) -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    if form != BodyFormat::Yaml || body.len() <= YAML_INLINE_BYTES_MAX {
+    if format != BodyFormat::Yaml || body.len() <= YAML_INLINE_BYTES_MAX {
         return read(body);
     }
     let body = body.clone();
@@ -120,16 +120,16 @@ fn parse_small_object(request: &Request) -> Result<Option<(Value, Vec<String>)>,
 ///
 /// # Errors
 /// 400 if it is malformed.
-pub fn value(form: BodyFormat, bytes: &[u8]) -> Result<Value, Status> {
-    parse(form, bytes).map(|(value, _)| value)
+pub fn value(format: BodyFormat, bytes: &[u8]) -> Result<Value, Status> {
+    parse(format, bytes).map(|(value, _)| value)
 }
 
 /// Parses a body without a schema. Also returns its duplicate fields.
 ///
 /// # Errors
 /// 400 if it is malformed.
-pub fn parse(form: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
-    match form {
+pub fn parse(format: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
+    match format {
         BodyFormat::Json => json::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
         BodyFormat::Yaml => yaml::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
         BodyFormat::Protobuf => protobuf::parse(bytes).map(|value| (Vec::new(), value)),
@@ -151,14 +151,14 @@ pub fn check_message_fields(name: &str, value: &mut Value) -> Result<Vec<String>
 }
 
 /// Decodes an object of `kind`. Also returns its unknown and duplicate fields, in document order.
-fn decode_object(kind: &Kind, form: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
-    let (mut value, duplicates) = parse(form, bytes).map_err(|mut status| {
+fn decode_object(kind: &Kind, format: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
+    let (mut value, duplicates) = parse(format, bytes).map_err(|mut status| {
         if status.code == 400 {
             status.message = unrecognized(kind, &status.message, bytes);
         }
         status
     })?;
-    if let Some(found) = go_type_name(&value).filter(|_| form == BodyFormat::Json) {
+    if let Some(found) = go_type_name(&value).filter(|_| format == BodyFormat::Json) {
         let reason = format!(
             "couldn't get version/kind; json parse error: json: cannot unmarshal {found} into Go value of type struct \
              {{ APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }}"

@@ -40,9 +40,9 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
         ("limitBytes", bytes, 1, "greater than 0"),
         ("sinceSeconds", since_seconds, 1, "greater than 0"),
     ];
-    for (name, given, least, wanted) in bounds {
-        if let Some(given) = given.filter(|given| *given < least) {
-            let message = format!("Invalid value: {given}: must be {wanted}");
+    for (name, given, minimum, requirement) in bounds {
+        if let Some(given) = given.filter(|given| *given < minimum) {
+            let message = format!("Invalid value: {given}: must be {requirement}");
             return Err(invalid("PodLogOptions", name, "FieldValueInvalid", &message));
         }
     }

@@ -118,14 +118,14 @@ fn service_backend(
     let service = view.get("services", namespace, name).ok_or_else(|| request.kind.not_found(name))?.value();
     let ports = service["spec"]["ports"].as_array().cloned().unwrap_or_default();
     let is = |one: &&Value| one["name"] == port || number(port).is_some_and(|number| one["port"] == number);
-    let wanted = match (port, ports.as_slice()) {
+    let service_port = match (port, ports.as_slice()) {
         ("", [only]) => Some(only),
         ("", _) => None,
         (_, ports) => ports.iter().find(is),
     };
-    let wanted =
-        wanted.ok_or_else(|| Status::unavailable(format!("no service port {port:?} found for service {name:?}")))?;
-    let port_name = wanted["name"].as_str().unwrap_or_default();
+    let service_port = service_port
+        .ok_or_else(|| Status::unavailable(format!("no service port {port:?} found for service {name:?}")))?;
+    let port_name = service_port["name"].as_str().unwrap_or_default();
     let of_service = |slice: &&Arc<Object>| slice.facet.label("kubernetes.io/service-name") == Some(name);
     let mut found: Vec<(Arc<Object>, u16)> = Vec::new();
     for slice in view.list(SLICES, Some(namespace)).filter(of_service) {

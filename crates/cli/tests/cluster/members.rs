@@ -113,7 +113,7 @@ impl Members {
 
     /// The exit code, if the member has exited.
     pub(crate) fn ended(&mut self, name: &str) -> Option<i32> {
-        let status = self.running.get_mut(name)?.try_wait().expect("it can be asked")?;
+        let status = self.running.get_mut(name)?.try_wait().expect("the child can be polled")?;
         self.running.remove(name);
         Some(status.code().unwrap_or(-1))
     }
@@ -138,7 +138,7 @@ impl Members {
         let mut child = self.running.remove(name).expect("it runs");
         let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
         let signal = if kill { nix::sys::signal::Signal::SIGKILL } else { nix::sys::signal::Signal::SIGTERM };
-        nix::sys::signal::kill(pid, signal).expect("it can be told");
+        nix::sys::signal::kill(pid, signal).expect("the process exists");
         let status = child.wait().expect("it ends");
         assert!(kill || status.success(), "{name}: {status}: {}", self.printed(name));
     }

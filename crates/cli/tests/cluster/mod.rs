@@ -97,7 +97,7 @@ impl Cluster {
             if printed.contains("The cluster is up") {
                 return;
             }
-            let ended = child.try_wait().expect("it can be asked");
+            let ended = child.try_wait().expect("the child can be polled");
             assert!(
                 ended.is_none() && started.elapsed() < TIMEOUT,
                 "rutter up: {printed}\n{}",
@@ -111,7 +111,7 @@ impl Cluster {
     pub(crate) fn stop(&mut self) {
         if let Some(mut up) = self.up.take() {
             let pid = nix::unistd::Pid::from_raw(i32::try_from(up.id()).expect("a pid"));
-            nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("it can be told");
+            nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("the process exists");
             let status = up.wait().expect("it ends");
             assert!(status.success(), "rutter up ended with {status}");
         }

@@ -64,7 +64,7 @@ impl<'a> Processes<'a> {
     fn begin(&mut self, name: &'static str, more: &[String]) {
         self.start(name, more);
         eventually(&format!("{name} serves"), || {
-            let ended = self.running.get_mut(name)?.try_wait().expect("it can be asked");
+            let ended = self.running.get_mut(name)?.try_wait().expect("the child can be polled");
             let printed = self.printed(name);
             assert_eq!(ended, None, "{printed}");
             (printed.contains("serves the API") || printed.contains("runs pods")).then_some(())
@@ -89,7 +89,7 @@ impl<'a> Processes<'a> {
 
     pub(crate) fn signal(&self, name: &str, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.running[name].id()).expect("a pid"));
-        kill(pid, signal).expect("it can be told");
+        kill(pid, signal).expect("the process exists");
     }
 
     /// Sends the signal and waits for the process to exit.
