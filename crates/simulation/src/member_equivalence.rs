@@ -200,7 +200,7 @@ const RESOURCES: [&str; 14] = [
     "/apis/discovery.k8s.io/v1/endpointslices",
     "/apis/nobody.example/v1/widgets",
 ];
-const NAMES: [&str; 8] = ["m0", "m1", "balancer", "scaled", "scaled/scale", "door/status", "n1", "no.such-thing"];
+const NAMES: [&str; 8] = ["m0", "m1", "balancer", "scaled", "scaled/scale", "balancer/status", "n1", "no.such-thing"];
 /// `/api` is left out, because each member returns its own address there.
 const OTHERS: [&str; 9] = [
     "/apis",

@@ -105,8 +105,8 @@ mod tests {
         assert_eq!(check(&bind(builder(), "q", 400).build()), Ok(()));
         let full = bind(builder(), "q", 401).build();
         assert!(check(&full).is_err_and(|found| found.contains("1001 of 1000")));
-        let room_again = bind(builder().delete("a", "pods", "d", "p"), "q", 900).build();
-        assert_eq!(check(&room_again), Ok(()));
+        let freed = bind(builder().delete("a", "pods", "d", "p"), "q", 900).build();
+        assert_eq!(check(&freed), Ok(()));
         let taint = json!({"taints": [{"key": "k", "effect": "NoSchedule"}]});
         let kept_away = bind(LogBuilder::default().put("k", "nodes", node("n1", taint)), "p", 1).build();
         assert!(check(&kept_away).is_err_and(|found| found.contains("in spite of")));

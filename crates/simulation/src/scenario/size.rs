@@ -3,7 +3,7 @@ use serde::{Deserialize, Serialize};
 
 /// A larger run would take hours.
 pub(crate) const MEMBERS_MAX: u16 = 9;
-/// The number of pod address ranges (`controllers/node_ipam.rs`).
+/// The number of pod address ranges (`controllers/src/node_ipam.rs`).
 pub(crate) const NODES_MAX: u16 = 3_072;
 /// The capacity of a simulated node.
 pub(crate) const NODE_CORES: u64 = 4;

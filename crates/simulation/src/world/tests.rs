@@ -101,9 +101,9 @@ fn pause_parks_tasks_and_suspension_stops_the_clock() {
 }
 
 #[test]
-fn a_circle_and_a_panic_are_seen() {
+fn a_livelock_and_a_panic_are_seen() {
     let world = World::new(1, Order::Fifo);
-    world.spawn_on(Node(2), "careless", async { panic!("lost {}", 7) });
+    world.spawn_on(Node(2), "panicking", async { panic!("lost {}", 7) });
     world.spawn_on(
         Node(1),
         "circle",
@@ -114,7 +114,7 @@ fn a_circle_and_a_panic_are_seen() {
     );
     assert_eq!(world.run(LONG, |_| false), Step::Livelock("circle"));
     let panics = world.panics();
-    assert!(panics.len() == 1 && panics[0].task == "careless" && panics[0].message.contains("lost 7"), "{panics:?}");
+    assert!(panics.len() == 1 && panics[0].task == "panicking" && panics[0].message.contains("lost 7"), "{panics:?}");
 }
 
 /// Returns the trace of three nodes that pass a token around at random.
