@@ -86,7 +86,7 @@ fn main() -> ExitCode {
     let code = match arguments.first().map(String::as_str) {
         Some("pod-shim") => Some(::node::shim::main(&arguments[1..])),
         Some("node-dns") => Some(::node::dns::server::main(&arguments[1..])),
-        Some("hello") => Some(::node::hello::main(arguments.get(1).map(String::as_str))),
+        Some("hello") => Some(::node::hello_server::main(arguments.get(1).map(String::as_str))),
         _ => None,
     };
     if let Some(code) = code {

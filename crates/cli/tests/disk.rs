@@ -165,7 +165,7 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
         cluster::eventually(&format!("{name} keeps less"), || {
             let log = members.try_rutter(name, &["log", "--from", "1", "--to", "2"]);
             let printed = cluster::text(&log.stderr);
-            (!log.status.success()).then(|| assert!(printed.contains("the first that is kept made"), "{printed}"))
+            (!log.status.success()).then(|| assert!(printed.contains("the oldest available revision is"), "{printed}"))
         });
         let log = members.try_rutter(name, &["log"]);
         let lines = cluster::text(&log.stdout);

@@ -114,7 +114,7 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
     assert_fails(&dir, &join("node", "n1", &short), "expired");
     for seconds in ["0", "99999999999"] {
         let flags = format!("token --valid-seconds {seconds} --kubeconfig {}", ours.config("m1").display());
-        assert_fails(&dir, &flags, "a token holds for");
+        assert_fails(&dir, &flags, "must be between 1 second and");
     }
 
     // Names and addresses.
@@ -146,7 +146,7 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
     assert_fails(&dir, &format!("control --name m7 --dir m2 --found {at}"), "it belongs to member m2");
     std::fs::write(dir.join("token"), &foreign).expect("writes");
     let elsewhere = format!("control --name m2 --dir m2 --join 127.0.0.1:18371 --token-file token {at}");
-    assert_fails(&dir, &elsewhere, "the token belongs to another cluster");
+    assert_fails(&dir, &elsewhere, "the token is for another cluster");
     assert_eq!(std::fs::read(ours.home("m2").join("identity.json")).expect("reads"), held, "nothing was changed");
 
     // Random bytes.
@@ -181,5 +181,5 @@ fn check_node_directory(dir: &Path, token: &str, foreign: &str) {
     agent.kill().expect("it can be killed");
     agent.wait().expect("it ends");
     assert_fails(dir, &line("n2", token), "is the directory of node n1");
-    assert_fails(dir, &line("n1", foreign), "the token is of another");
+    assert_fails(dir, &line("n1", foreign), "the token belongs to another");
 }

@@ -5,7 +5,7 @@
 use crate::client;
 use crate::cluster::{any_kubectl, eventually, rutter, text};
 use crate::hosts::topology::Topology;
-use crate::hosts::topology::place::{Place, must};
+use crate::hosts::topology::netns::{NetworkNamespace, must};
 use crate::kubeconfig;
 use hyper::Method;
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ struct Hosts {
     dir: tempfile::TempDir,
     running: BTreeMap<&'static str, Child>,
     /// Each pod's network namespace and IP address, by name.
-    pods: BTreeMap<&'static str, (Place, String)>,
+    pods: BTreeMap<&'static str, (NetworkNamespace, String)>,
 }
 
 impl Hosts {
@@ -158,7 +158,7 @@ impl Hosts {
         });
         let networks = std::fs::read_dir(self.home(host).join("network/netns")).expect("networks of pods");
         let network = networks.flatten().next().expect("one pod a node").path();
-        let inside = Place::of(File::open(network).expect("the pod's network"));
+        let inside = NetworkNamespace::of(File::open(network).expect("the pod's network"));
         inside.run(|| answer(name));
         self.pods.insert(name, (inside, ip));
     }

@@ -1,8 +1,8 @@
-//! Audit events into a file of this machine, one JSON line each, turned over when it is large. While more come than the disk takes, requests
-//! wait before they begin; or events are lost, and counted by who handed them over (`--audit-log-mode` of kube-apiserver).
+//! Writes audit events to a local file as JSON lines, and rotates it by size. If the disk falls behind, new requests
+//! wait, or events are dropped and counted by the API server (`--audit-log-mode` of kube-apiserver).
 use crate::config::AuditFile;
 use crate::error::ControlError;
-use crate::limits::{AUDIT_BYTES_MAX, AUDIT_GATHER};
+use crate::limits::{AUDIT_BATCH_WAIT, AUDIT_BYTES_MAX};
 use api::audit::Policy;
 use apiserver::audit::sink::{AuditConfig, Sink};
 use bytes::Bytes;
@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// Reads the policy and opens the file.
+/// Reads the policy and opens the log file.
 ///
 /// # Errors
-/// If either cannot be.
+/// If the policy is invalid or a file cannot be opened.
 pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
     let broken = |path: &Path, why: String| ControlError::Audit { path: path.to_owned(), why };
     let read = |path: &PathBuf| {
@@ -26,43 +26,43 @@ pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
         Policy::parse(&text).map_err(|why| broken(path, why))
     };
     let policy = config.policy.as_ref().map(read).transpose()?.unwrap_or_default();
-    let book = Book::open(config).map_err(|why| broken(&config.log, why.to_string()))?;
-    let waiting = Arc::new(Waiting::default());
+    let log_file = RotatingFile::open(config).map_err(|why| broken(&config.log, why.to_string()))?;
+    let waiting = Arc::new(SharedBuffer::default());
     let taken = waiting.clone();
-    drop(rt::blocking("audit", move || write_all(book, &taken)));
-    Ok(AuditConfig { policy: Arc::new(policy), sink: Arc::new(Queue { waiting, blocking: config.blocking }) })
+    drop(rt::blocking("audit", move || write_all(log_file, &taken)));
+    Ok(AuditConfig { policy: Arc::new(policy), sink: Arc::new(FileSink { waiting, blocking: config.blocking }) })
 }
 
-/// Lines that wait for the disk. The writer is woken by the first of them and takes all that have gathered a moment later: a wake-up
-/// for each would cost a request more than its event does.
+/// Lines that wait for the writer. The first line wakes it and it then collects a batch, because a wake-up costs a
+/// request more than its event does.
 #[derive(Default)]
-struct Waiting {
+struct SharedBuffer {
     lines: Mutex<Lines>,
     some: Condvar,
-    /// Told each time that lines were taken.
+    /// Notified when the writer takes a batch.
     taken: Notify,
 }
 
 #[derive(Default)]
 struct Lines {
     waiting: Vec<u8>,
-    /// Nobody hands over any more.
+    /// No more lines will be added.
     closed: bool,
 }
 
-impl Waiting {
+impl SharedBuffer {
     fn lines(&self) -> MutexGuard<'_, Lines> {
-        // A list of lines is whole after every step.
+        // The buffer is consistent after every step, so poisoning is harmless.
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for lines and takes them; `None` after the last.
+    /// Waits for a batch; `None` when the buffer is closed and empty.
     fn take(&self) -> Option<Vec<u8>> {
         let none = |lines: &mut Lines| lines.waiting.is_empty() && !lines.closed;
         let lines = self.some.wait_while(self.lines(), none).unwrap_or_else(PoisonError::into_inner);
         let gather = |lines: &mut Lines| !lines.closed;
         let (mut lines, _) =
-            self.some.wait_timeout_while(lines, AUDIT_GATHER, gather).unwrap_or_else(PoisonError::into_inner);
+            self.some.wait_timeout_while(lines, AUDIT_BATCH_WAIT, gather).unwrap_or_else(PoisonError::into_inner);
         let taken = std::mem::take(&mut lines.waiting);
         drop(lines);
         self.taken.notify_waiters();
@@ -70,22 +70,22 @@ impl Waiting {
     }
 }
 
-struct Queue {
-    waiting: Arc<Waiting>,
+struct FileSink {
+    waiting: Arc<SharedBuffer>,
     blocking: bool,
 }
 
-impl Queue {
+impl FileSink {
     fn full(&self) -> bool {
         self.waiting.lines().waiting.len() > AUDIT_BYTES_MAX
     }
 }
 
-impl Sink for Queue {
+impl Sink for FileSink {
     fn take(&self, line: Bytes) -> bool {
         let mut lines = self.waiting.lines();
         let first = lines.waiting.is_empty();
-        // Whoever waits for room has not begun: what comes now is of requests that have.
+        // In blocking mode requests wait before they start, so events of running requests are always accepted.
         if !self.blocking && !first && lines.waiting.len() + line.len() > AUDIT_BYTES_MAX {
             return false;
         }
@@ -113,27 +113,27 @@ impl Sink for Queue {
     }
 }
 
-impl Drop for Queue {
+impl Drop for FileSink {
     fn drop(&mut self) {
         self.waiting.lines().closed = true;
         self.waiting.some.notify_one();
     }
 }
 
-/// Writes until nobody hands over any more.
-fn write_all(mut book: Book, waiting: &Waiting) {
-    let mut ill = false;
+/// Writes batches until the buffer is closed.
+fn write_all(mut log_file: RotatingFile, waiting: &SharedBuffer) {
+    let mut failing = false;
     while let Some(lines) = waiting.take() {
-        let written = book.write(&lines);
-        if let (Err(why), false) = (&written, ill) {
-            tracing::warn!(path = %book.path.display(), %why, "audit events cannot be written; they are lost until they can");
+        let written = log_file.write(&lines);
+        if let (Err(error), false) = (&written, failing) {
+            tracing::warn!(path = %log_file.path.display(), %error, "cannot write the audit log: events are dropped until it is writable again");
         }
-        ill = written.is_err();
+        failing = written.is_err();
     }
 }
 
-/// A file and those before it: `audit.log`, `audit.log.1` (the newest of the old), `audit.log.2`, …
-struct Book {
+/// A log file and its backups: `audit.log`, `audit.log.1` (the newest backup), `audit.log.2`, …
+struct RotatingFile {
     path: PathBuf,
     file: File,
     bytes: u64,
@@ -141,7 +141,7 @@ struct Book {
     old: u32,
 }
 
-impl Book {
+impl RotatingFile {
     fn open(config: &AuditFile) -> io::Result<Self> {
         let file = append(&config.log)?;
         let bytes = file.metadata()?.len();
@@ -150,14 +150,14 @@ impl Book {
 
     fn write(&mut self, line: &[u8]) -> io::Result<()> {
         if self.bytes > 0 && self.bytes.saturating_add(line.len() as u64) > self.bytes_max {
-            self.turn()?;
+            self.rotate()?;
         }
         self.file.write_all(line)?;
         self.bytes += line.len() as u64;
         Ok(())
     }
 
-    fn turn(&mut self) -> io::Result<()> {
+    fn rotate(&mut self) -> io::Result<()> {
         let name = |number: u32| {
             let mut path = self.path.clone().into_os_string();
             path.push(format!(".{number}"));
@@ -177,7 +177,7 @@ impl Book {
 }
 
 fn append(path: &Path) -> io::Result<File> {
-    // It may hold what was asked and answered.
+    // The file may contain request and response bodies.
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
 }
 
@@ -186,33 +186,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_that_is_full_lets_nobody_in_or_takes_no_more() {
+    fn a_full_buffer_blocks_requests_or_drops_events() {
         let line = Bytes::from(vec![b'x'; AUDIT_BYTES_MAX + 1]);
-        let queue = |blocking| Queue { waiting: Arc::new(Waiting::default()), blocking };
-        let (patient, hasty) = (queue(true), queue(false));
-        assert!(patient.wait_for_capacity().is_none() && patient.take(line.clone()) && patient.take(line.clone()));
-        let mut waiting = patient.wait_for_capacity().expect("it is full");
+        let queue = |blocking| FileSink { waiting: Arc::new(SharedBuffer::default()), blocking };
+        let (blocking_sink, dropping_sink) = (queue(true), queue(false));
+        assert!(
+            blocking_sink.wait_for_capacity().is_none()
+                && blocking_sink.take(line.clone())
+                && blocking_sink.take(line.clone())
+        );
+        let mut waiting = blocking_sink.wait_for_capacity().expect("it is full");
         assert!((&mut waiting).now_or_never().is_none());
-        assert_eq!(patient.waiting.take().map(|lines| lines.len()), Some(2 * line.len()), "nothing is lost");
+        assert_eq!(blocking_sink.waiting.take().map(|lines| lines.len()), Some(2 * line.len()), "nothing is lost");
         assert!(waiting.now_or_never().is_some());
-        assert!(hasty.take(line.clone()) && !hasty.take(line) && hasty.wait_for_capacity().is_none());
+        assert!(
+            dropping_sink.take(line.clone())
+                && !dropping_sink.take(line)
+                && dropping_sink.wait_for_capacity().is_none()
+        );
     }
 
     #[test]
-    fn a_full_file_makes_room_and_the_oldest_goes() {
+    fn rotation_deletes_the_oldest_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let log = dir.path().join("audit.log");
         let config = AuditFile { policy: None, log: log.clone(), bytes_max: 10, old: 2, blocking: true };
-        let mut book = Book::open(&config).expect("it opens");
+        let mut log_file = RotatingFile::open(&config).expect("it opens");
         for line in ["one one\n", "two two\n", "three three three\n", "four\n", "five\n"] {
-            book.write(line.as_bytes()).expect("it is written");
+            log_file.write(line.as_bytes()).expect("it is written");
         }
         let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap_or_default();
         assert_eq!(read("audit.log"), "four\nfive\n");
         assert_eq!((read("audit.log.1").as_str(), read("audit.log.2").as_str()), ("three three three\n", "two two\n"));
         assert!(!dir.path().join("audit.log.3").exists());
-        drop(book);
-        Book::open(&config).expect("it opens again").write(b"six\n").expect("written");
+        drop(log_file);
+        RotatingFile::open(&config).expect("it opens again").write(b"six\n").expect("written");
         assert_eq!(read("audit.log"), "six\n", "what was there counts");
     }
 }

@@ -1,7 +1,7 @@
-//! What the leader writes because only a running member knows it: whose certificates the cluster trusts, what every cluster has, and at
-//! which addresses the members serve the API. What is there already stays; what is missing is made again.
+//! The leader's bootstrap task: creates missing default objects and roles, publishes the CA certificate, and keeps the
+//! endpoints of the Service `kubernetes` in line with the members.
 use crate::controller_manager::MEMBER_ACTOR;
-use crate::limits::ENTER_PAUSE;
+use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
 use api::command::{Change, Command, CommandId, Condition, Write};
 use api::object::key::Key;
@@ -15,63 +15,65 @@ use store::view::View;
 
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 const ENDPOINTS: &str = "endpoints";
-/// The Service of the API, its slice and its Endpoints.
+/// The name of the API's Service, EndpointSlice and Endpoints.
 const API: &str = "kubernetes";
 const NAMESPACE: &str = "default";
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "members.rutter.dev";
-/// Endpoints that have slices already are not mirrored into more.
+/// Prevents mirroring of Endpoints that already have slices.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 
 pub(crate) struct ClusterBootstrap {
     pub(crate) member: Member,
     pub(crate) api: ApiServer,
-    /// This member's id, and where it serves the API in fact: it may have asked for any port.
+    /// This member's ID and bound API address. The configured port may be 0.
     pub(crate) own: (u64, SocketAddr),
     pub(crate) authority_pem: String,
 }
 
 impl ClusterBootstrap {
-    /// Runs until `stop`; works whenever this member leads.
+    /// Runs until `stop`, and is active only on the leader.
     pub(crate) async fn run(self, stop: Stop) {
-        // The term in which roles and bindings were last completed.
+        // The term in which the default roles and bindings were last reconciled.
         let mut completed = None;
         while !stop.stopping() {
             if let Some(term) = self.member.leading() {
                 if completed != Some(term) {
                     match apiserver::bootstrap::ensure_default_policy(&self.api).await {
                         Ok(()) => completed = Some(term),
-                        Err(why) => tracing::warn!(%why, "the roles that every cluster has could not be completed yet"),
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot reconcile the default RBAC roles and bindings, will retry")
+                        }
                     }
                 }
-                self.found().await;
-                self.endpoints(term).await;
+                self.create_initial_objects().await;
+                self.update_endpoints(term).await;
             }
-            stop.unless(rt::sleep(ENTER_PAUSE)).await;
+            stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
         }
     }
 
-    async fn found(&self) {
+    async fn create_initial_objects(&self) {
         let view = self.member.view();
-        let there = |resource: &str, namespace: &str, name: &str| view.get(resource, namespace, name).is_some();
-        if there("services", NAMESPACE, API) && there("configmaps", "kube-system", "cluster-ca") {
+        let exists = |resource: &str, namespace: &str, name: &str| view.get(resource, namespace, name).is_some();
+        if exists("services", NAMESPACE, API) && exists("configmaps", "kube-system", "cluster-ca") {
             return;
         }
         let made = match apiserver::bootstrap::bootstrap(&self.api, self.own.1.port()).await {
             Ok(()) => apiserver::bootstrap::publish_authority(&self.api, &self.authority_pem).await,
             refused => refused,
         };
-        if let Err(why) = made {
-            tracing::warn!(%why, "what every cluster has could not be created yet");
+        if let Err(error) = made {
+            tracing::warn!(%error, "cannot create the cluster's initial objects, will retry");
         }
     }
 
-    /// Keeps the slices and the Endpoints of the Service `kubernetes` as the members are.
-    async fn endpoints(&self, term: u64) {
+    /// Updates the EndpointSlices and Endpoints of the Service `kubernetes` from the membership.
+    async fn update_endpoints(&self, term: u64) {
         let members = self.member.members();
-        let addresses = members.iter().filter_map(|standing| {
-            let address: SocketAddr = standing.info.api.parse().ok()?;
-            let own = standing.info.id == self.own.0 && address.port() == 0;
+        let addresses = members.iter().filter_map(|entry| {
+            let address: SocketAddr = entry.info.api.parse().ok()?;
+            let own = entry.info.id == self.own.0 && address.port() == 0;
             Some(if own { SocketAddr::new(address.ip(), self.own.1.port()) } else { address })
         });
         let view = self.member.view();
@@ -85,16 +87,16 @@ impl ClusterBootstrap {
             agent: "members".into(),
             cause: Revision(0),
             read: view.revision(),
-            note: "where the members serve the API".into(),
+            note: "update the API server endpoints".into(),
             writes,
         };
-        if let Err(why) = self.member.submit_as_leader(term, command).await {
-            tracing::debug!(%why, "the API's addresses could not be written; they are tried again");
+        if let Err(error) = self.member.submit_as_leader(term, command).await {
+            tracing::debug!(%error, "cannot update the endpoints of the Service kubernetes, will retry");
         }
     }
 }
 
-/// A slice for each port at which members serve, by name; the one with the lowest port has the Service's name.
+/// One EndpointSlice for each address family and port. The first has the Service's name.
 fn slices(addresses: impl Iterator<Item = SocketAddr>) -> BTreeMap<String, Value> {
     let mut ports: BTreeMap<(bool, u16), BTreeSet<IpAddr>> = BTreeMap::new();
     for address in addresses.filter(|address| address.port() != 0 && !address.ip().is_unspecified()) {
@@ -117,7 +119,7 @@ fn slices(addresses: impl Iterator<Item = SocketAddr>) -> BTreeMap<String, Value
     slices
 }
 
-/// The same as Endpoints, for clients that know no slices.
+/// The equivalent Endpoints object, for clients that do not read EndpointSlices.
 fn endpoints(slices: &BTreeMap<String, Value>) -> Value {
     let subset = |slice: &Value| {
         let addresses = slice["endpoints"].as_array().into_iter().flatten();
@@ -131,8 +133,7 @@ fn endpoints(slices: &BTreeMap<String, Value>) -> Value {
     })
 }
 
-/// The writes that make the slices in `view` those that are wanted, and the Endpoints like them. If no address is known, what is there
-/// is left.
+/// The writes that update the slices and the Endpoints. If no address is known, nothing changes.
 fn reconcile(view: &View, wanted: &BTreeMap<String, Value>) -> Vec<Write> {
     if wanted.is_empty() || view.get("namespaces", "", NAMESPACE).is_none() {
         return Vec::new();
@@ -147,7 +148,7 @@ fn reconcile(view: &View, wanted: &BTreeMap<String, Value>) -> Vec<Write> {
     writes
 }
 
-/// The write that makes the object what `value` says; `None` if it is so.
+/// The write that sets the object to `value`; `None` if it is up to date.
 fn put(view: &View, resource: &str, name: &str, value: &Value) -> Option<Write> {
     let key = Key::new(resource, NAMESPACE, name);
     let body = api::kinds::body(resource, value).ok()?;
@@ -214,14 +215,14 @@ mod tests {
             let endpoints = view.get(ENDPOINTS, NAMESPACE, API).expect("Endpoints").value();
             assert_eq!(endpoints["metadata"]["labels"], json!({SKIP_MIRROR: "true"}));
             let subsets = endpoints["subsets"].as_array().expect("a list").iter();
-            let told: Vec<_> = subsets
+            let actual: Vec<_> = subsets
                 .map(|subset| {
                     let addresses = subset["addresses"].as_array().expect("a list").iter();
                     let addresses: Vec<&str> = addresses.filter_map(|one| one["ip"].as_str()).collect();
                     (addresses.join(" "), subset["ports"][0]["port"].as_i64().expect("a port"))
                 })
                 .collect();
-            assert_eq!(told, want.into_iter().map(|(_, at, port)| (at, port)).collect::<Vec<_>>());
+            assert_eq!(actual, want.into_iter().map(|(_, at, port)| (at, port)).collect::<Vec<_>>());
         }
         assert!(reconcile(&member.view(), &at(&[])).is_empty(), "what is there is left");
     }

@@ -1,5 +1,5 @@
-//! A member's checkpoints in RocksDB: the adapter of consensus' port. What changed since the last one is written, not the state. It can
-//! be deleted at any time, and fail at any time: it is rebuilt from the log, and a database that failed is begun anew with the next.
+//! The `CheckpointStore` in RocksDB. It writes only the changes since the last checkpoint. It may fail or be deleted at
+//! any time: the state is rebuilt from the log, and the next save recreates the database.
 use consensus::{Checkpoint as CheckpointData, CheckpointStore};
 use std::io;
 use std::path::PathBuf;
@@ -8,15 +8,15 @@ use store::checkpoint::{Checkpoint, CheckpointError};
 
 pub(crate) struct Checkpoints {
     path: PathBuf,
-    /// `None` after it failed.
+    /// `None` after a failure.
     inner: Mutex<Option<Checkpoint>>,
 }
 
 impl Checkpoints {
-    /// What is in `path`; what cannot be opened is begun anew.
+    /// Opens the database at `path`, and recreates it if it cannot be opened.
     pub(crate) fn open(path: PathBuf) -> Self {
         let opened = Checkpoint::open_or_recreate(&path);
-        let inner = opened.inspect_err(|why| tracing::warn!(%why, "there are no checkpoints for now")).ok();
+        let inner = opened.inspect_err(|error| tracing::warn!(%error, "cannot open the checkpoint database; rebuilding the state from the log, will retry at the next checkpoint")).ok();
         Self { path, inner: Mutex::new(inner) }
     }
 
@@ -24,7 +24,7 @@ impl Checkpoints {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An empty one in the place of one that failed.
+    /// Replaces a failed database with an empty one.
     fn begin(&self) -> Result<Checkpoint, CheckpointError> {
         let mut begun = Checkpoint::open_or_recreate(&self.path)?;
         begun.clear()?;
@@ -38,8 +38,8 @@ impl CheckpointStore for Checkpoints {
         let Some(checkpoint) = inner.as_mut() else { return Ok(None) };
         match checkpoint.load() {
             Ok(found) => Ok(found.map(|(state, chain, note)| CheckpointData { state, chain, note })),
-            Err(why) => {
-                tracing::warn!(%why, "the checkpoint is made anew");
+            Err(error) => {
+                tracing::warn!(%error, "cannot load the checkpoint; discarding it and rebuilding the state from the log");
                 if checkpoint.clear().is_err() {
                     *inner = None;
                 }
@@ -50,7 +50,7 @@ impl CheckpointStore for Checkpoints {
 
     fn save(&self, kept: &CheckpointData) -> io::Result<()> {
         let mut inner = self.lock();
-        // Taken out: what fails is not used again.
+        // Take the database out, so that it is dropped if the save fails.
         let mut checkpoint = match inner.take() {
             Some(checkpoint) => checkpoint,
             None => self.begin().map_err(io::Error::other)?,

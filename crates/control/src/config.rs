@@ -1,57 +1,57 @@
-//! What a member is told when it starts.
+//! The startup configuration of a member.
 pub use consensus::RetentionPolicy;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// A DNS label, and no other member's.
+    /// A DNS label that is unique among the members.
     pub name: String,
-    /// Where everything is kept.
+    /// The data directory.
     pub dir: PathBuf,
     /// Where the API is served.
     pub api: SocketAddr,
     /// Where other members and nodes connect (UDP).
     pub link: SocketAddr,
-    /// What clients are told instead of `api`, if that is not an address they can reach: `host:port`.
+    /// The `host:port` that is advertised to clients if they cannot reach `api`.
     pub advertise_api: Option<String>,
-    /// What members and nodes are told instead of `link`.
+    /// The address that is advertised to members and nodes instead of `link`.
     pub advertise_link: Option<String>,
-    /// How much of the past is kept.
+    /// How much log history is retained.
     pub keep: RetentionPolicy,
-    /// `None`: no audit stream.
+    /// `None` disables the audit log.
     pub audit: Option<AuditFile>,
-    /// An AuthenticationConfiguration that names issuers of OpenID Connect.
+    /// An AuthenticationConfiguration file with OpenID Connect issuers.
     pub issuers: Option<PathBuf>,
-    /// A kubeconfig that names a webhook which knows tokens.
+    /// The kubeconfig of a token authentication webhook.
     pub webhook: Option<PathBuf>,
-    pub begin: Begin,
+    pub begin: StartMode,
 }
 
-/// Which requests are remembered beside the log, and where.
+/// The settings of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditFile {
-    /// An audit.k8s.io/v1 `Policy`, YAML or JSON. `None`: only exec, attach and port-forward are remembered.
+    /// An audit.k8s.io/v1 `Policy`, YAML or JSON. `None`: only exec, attach and port-forward are recorded.
     pub policy: Option<PathBuf>,
     /// JSON lines.
     pub log: PathBuf,
-    /// A file that would grow beyond this is put aside.
+    /// The size at which the file is rotated.
     pub bytes_max: u64,
-    /// How many that were put aside are kept.
+    /// The number of rotated files to keep.
     pub old: u32,
-    /// Whether requests wait while the disk is behind, rather than events are lost.
+    /// If the disk falls behind, delay requests instead of dropping events.
     pub blocking: bool,
 }
 
-/// How a member without a past begins. One with a past goes on from it, whatever this says.
+/// How a member with an empty directory starts. A member with existing data always resumes from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Begin {
+pub enum StartMode {
     Found,
     /// Link addresses of members, tried in this order, and a join token.
     Join {
         addresses: Vec<String>,
         token: String,
     },
-    /// Only go on.
+    /// Start only from existing data.
     Resume,
 }

@@ -1,6 +1,6 @@
-//! Signs the certificates that were asked for by CertificateSigningRequests and approved, as Kubernetes' built-in signers do, and
-//! approves those of nodes that may ask for their own. Only members hold the authority's key; whoever else approves does it by the API.
-use crate::limits::ENTER_PAUSE;
+//! Signs approved CertificateSigningRequests as Kubernetes' built-in signers do, and auto-approves authorized requests
+//! for kubelet client certificates. Only members have the CA key; other approvers use the API.
+use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
 use api::authorization::AuthorizationAttributes;
 use api::command::{Change, Command, CommandId, Condition, Write};
@@ -18,40 +18,40 @@ use std::sync::Arc;
 use store::view::{ResourceSubset, View};
 
 const REQUESTS: &str = "certificatesigningrequests.certificates.k8s.io";
-/// What an answer depends on: the requests, and who may be answered without anybody.
-const JUDGED: [&str; 3] =
+/// The resources on which the result depends: the requests, and the RBAC rules for auto-approval.
+const INPUT_RESOURCES: [&str; 3] =
     [REQUESTS, "clusterroles.rbac.authorization.k8s.io", "clusterrolebindings.rbac.authorization.k8s.io"];
-/// Whom the log names as the author of approvals and certificates.
+/// The actor of approvals and certificates in the log.
 const ACTOR: &str = "system:controller:certificate-controller";
 
-pub(crate) struct Certificates {
+pub(crate) struct CsrSigner {
     pub(crate) member: Member,
     pub(crate) api: ApiServer,
     pub(crate) authority: Arc<Authority>,
 }
 
-impl Certificates {
-    /// Runs until `stop`; works whenever this member leads.
+impl CsrSigner {
+    /// Runs until `stop`, and is active only on the leader.
     pub(crate) async fn run(self, stop: Stop) {
         let mut settled = ResourceSubset::default();
         while !stop.stopping() {
             if let Some(term) = self.member.leading() {
                 let view = self.member.view();
-                // Requests that wait for somebody are not read again while nothing changes.
-                if !settled.is_current(&view) && self.look(term, &view).await {
-                    settled = view.part(&JUDGED);
+                // Do not read pending requests again while nothing changes.
+                if !settled.is_current(&view) && self.reconcile(term, &view).await {
+                    settled = view.part(&INPUT_RESOURCES);
                 }
             }
-            stop.unless(rt::sleep(ENTER_PAUSE)).await;
+            stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
         }
     }
 
-    /// Takes every open request one step further; tells whether there was none that went.
-    async fn look(&self, term: u64, view: &View) -> bool {
+    /// Advances each open request by one step. Returns true if there was nothing to do.
+    async fn reconcile(&self, term: u64, view: &View) -> bool {
         let mut settled = true;
         let now = Millis(rt::wall());
         for request in view.list(REQUESTS, None) {
-            let Some((next, note)) = self.next(view, request, now) else { continue };
+            let Some((next, note)) = self.advance(view, request, now) else { continue };
             settled = false;
             let Ok(body) = api::kinds::body(REQUESTS, &next) else { continue };
             let (key, condition) = (request.key.clone(), Condition::Revision(request.revision));
@@ -64,68 +64,69 @@ impl Certificates {
                 note: note.into(),
                 writes: vec![Write { key, condition, change: Change::Put(body) }],
             };
-            if let Err(why) = self.member.submit_as_leader(term, command).await {
-                tracing::debug!(%why, "a certificate could not be written; it is tried again");
+            if let Err(error) = self.member.submit_as_leader(term, command).await {
+                tracing::debug!(%error, "cannot update a CertificateSigningRequest, will retry");
             }
         }
         settled
     }
 
-    /// The request as it shall be next, and why; `None` if it stays.
-    fn next(&self, view: &View, object: &Object, now: Millis) -> Option<(Value, String)> {
+    /// The updated request and a note for the log; `None` if it needs no change.
+    fn advance(&self, view: &View, object: &Object, now: Millis) -> Option<(Value, String)> {
         let mut request = object.value();
         let signer = Signer::named(request["spec"]["signerName"].as_str()?)?;
         let done = request["status"]["certificate"].as_str().is_some_and(|certificate| !certificate.is_empty());
-        if done || decided(&request, "Denied") || decided(&request, "Failed") {
+        if done || has_condition(&request, "Denied") || has_condition(&request, "Failed") {
             return None;
         }
         let pem = STANDARD.decode(request["spec"]["request"].as_str()?).ok()?;
         let usages: Vec<String> =
             request["spec"]["usages"].as_array()?.iter().filter_map(Value::as_str).map(str::to_owned).collect();
         let usages: Vec<&str> = usages.iter().map(String::as_str).collect();
-        let wanted = CertificateRequest::read(&pem);
-        if !decided(&request, "Approved") {
-            let wanted = wanted.ok()?;
-            let how = self.approves(view, &request, signer, &wanted, &usages)?;
+        let csr = CertificateRequest::read(&pem);
+        if !has_condition(&request, "Approved") {
+            let csr = csr.ok()?;
+            let how = self.auto_approval(view, &request, signer, &csr, &usages)?;
             let message = format!("Auto approving {how} after SubjectAccessReview.");
-            decide(&mut request, ("Approved", "AutoApproved", &message), now);
+            add_condition(&mut request, ("Approved", "AutoApproved", &message), now);
             return Some((request, message));
         }
-        let objection = match &wanted {
-            Ok(wanted) => signer.rejection(wanted, &usages),
-            Err(why) => Some(why.to_string()),
+        let objection = match &csr {
+            Ok(csr) => signer.rejection(csr, &usages),
+            Err(error) => Some(error.to_string()),
         };
         let seconds = request["spec"]["expirationSeconds"].as_u64();
         let signed = match objection {
-            Some(why) => Err(why),
-            None => self.authority.grant(&pem, &usages, seconds, now).map_err(|why| why.to_string()),
+            Some(error) => Err(error),
+            None => self.authority.grant(&pem, &usages, seconds, now).map_err(|error| error.to_string()),
         };
         let note = match signed {
             Ok(certificate) => {
                 request["status"]["certificate"] = STANDARD.encode(certificate).into();
-                format!("signed for {}", wanted.map(|wanted| wanted.name).unwrap_or_default())
+                format!("signed for {}", csr.map(|csr| csr.name).unwrap_or_default())
             }
-            Err(why) => {
-                decide(&mut request, ("Failed", "SignerValidationFailure", &why), now);
-                why
+            Err(error) => {
+                add_condition(&mut request, ("Failed", "SignerValidationFailure", &error), now);
+                error
             }
         };
         Some((request, note))
     }
 
-    /// How the request may be approved without anybody: a node's own client certificate, for who may ask for one.
-    fn approves(
+    /// Describes the certificate if it can be auto-approved: a kubelet client certificate whose requester is authorized
+    /// for it.
+    fn auto_approval(
         &self,
         view: &View,
         request: &Value,
         signer: Signer,
-        wanted: &CertificateRequest,
+        csr: &CertificateRequest,
         usages: &[&str],
     ) -> Option<&'static str> {
-        if signer != Signer::KubeletClient || signer.rejection(wanted, usages).is_some() {
+        if signer != Signer::KubeletClient || signer.rejection(csr, usages).is_some() {
             return None;
         }
-        let user = asker(&request["spec"]);
+        let user = requester(&request["spec"]);
         let may = |subresource: &str| {
             let (group, resource) = ("certificates.k8s.io", "certificatesigningrequests");
             let attempt = AuthorizationAttributes {
@@ -137,15 +138,15 @@ impl Certificates {
             };
             self.api.is_authorized(view, &user, &attempt)
         };
-        if *user.name == *wanted.name && may("selfnodeclient") {
+        if *user.name == *csr.name && may("selfnodeclient") {
             return Some("self kubelet client certificate");
         }
         may("nodeclient").then_some("kubelet client certificate")
     }
 }
 
-/// Who made the request: the API server wrote it down.
-fn asker(spec: &Value) -> UserInfo {
+/// The requesting user, as the API server recorded it.
+fn requester(spec: &Value) -> UserInfo {
     let texts = |value: &Value| -> Vec<Box<str>> {
         value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
     };
@@ -158,12 +159,12 @@ fn asker(spec: &Value) -> UserInfo {
     }
 }
 
-fn decided(request: &Value, kind: &str) -> bool {
+fn has_condition(request: &Value, kind: &str) -> bool {
     let conditions = request["status"]["conditions"].as_array().into_iter().flatten();
     conditions.into_iter().any(|condition| condition["type"] == kind && condition["status"] == "True")
 }
 
-fn decide(request: &mut Value, (kind, reason, message): (&str, &str, &str), now: Millis) {
+fn add_condition(request: &mut Value, (kind, reason, message): (&str, &str, &str), now: Millis) {
     let now = now.rfc3339().to_string();
     let condition = json!({"type": kind, "status": "True", "reason": reason, "message": message,
         "lastUpdateTime": now, "lastTransitionTime": now});
@@ -201,9 +202,9 @@ mod tests {
         let (actor, agent, note) = ("test".into(), "test".into(), "".into());
         let (id, cause, read) = (CommandId(rt::unique()), Revision(0), Revision(0));
         member.submit(Command { id, actor, agent, cause, read, note, writes }).await.expect("it is written");
-        let certificates = Certificates { member: member.clone(), api, authority };
+        let certificates = CsrSigner { member: member.clone(), api, authority };
         for _ in 0..3 {
-            certificates.look(member.leading().expect("it leads"), &member.view()).await;
+            certificates.reconcile(member.leading().expect("it leads"), &member.view()).await;
         }
         member.view().get_key(&key).expect("it is there").value()["status"].clone()
     }

@@ -1,5 +1,5 @@
-//! A member's directory: who it is, and the cluster's authority. Written so that a crash leaves the old or the new, and readable
-//! by its owner only. The log lies beside it and belongs to `store`.
+//! A member's data directory: its identity and the cluster's CA. Files are replaced atomically and are readable only by
+//! their owner. The log in it belongs to `store`.
 use crate::error::ControlError;
 use link::authority::{Authority, Identity, Key};
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Who a member is. Written last: where it stands, all the rest stands too.
+/// A member's identity. It is written last, so the credentials exist whenever it does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberIdentity {
@@ -17,42 +17,43 @@ pub struct MemberIdentity {
     pub id: u64,
     /// It founded the cluster.
     pub founder: bool,
-    /// Link addresses by which others can be found.
+    /// Link addresses of other members.
     pub members: Vec<String>,
-    /// The id of the member whose place it took.
+    /// The ID of the member that this one replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u64>,
-    /// The cluster has removed it: it never serves again.
+    /// The cluster has removed this member, which must never serve again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub removed: bool,
-    /// It has been a member: from then on it has a log.
+    /// The member has completed its join, so it must have a log.
     #[serde(default)]
     pub entered: bool,
 }
 
-/// With what a member proves that it is one.
+/// The credentials with which a member authenticates.
 #[derive(Clone)]
 pub enum Credentials {
-    /// It holds the cluster's authority, and issues its own certificates.
+    /// The member has the cluster's CA and issues its own certificates.
     Authority(Arc<Authority>),
-    /// What its token gave it: the cluster has not taken it in yet.
-    Joining(Joining),
+    /// The member has used its join token, but is not a voter yet.
+    Joining(JoinCredentials),
 }
 
-/// What a new member holds until the cluster has taken it in and hands over the authority's key. All but `reset_secret` is PEM.
+/// The credentials of a new member until it becomes a voter and receives the CA key. All fields except `reset_secret`
+/// are PEM.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Joining {
-    /// Made before the token is used, which lets in one key only: whoever got no answer asks again with the same.
+pub struct JoinCredentials {
+    /// Saved before the token is used: a token admits only one key, so a retry must use the same one.
     pub key: String,
-    /// Empty until the token was accepted, as the others.
+    /// This and the following fields are empty until the token is accepted.
     pub certificate: String,
     pub authority: String,
     pub reset_secret: String,
 }
 
 impl Credentials {
-    /// The certificate of the cluster's authority (PEM).
+    /// The cluster's CA certificate (PEM).
     #[must_use]
     pub fn authority_pem(&self) -> &str {
         match self {
@@ -62,7 +63,7 @@ impl Credentials {
     }
 }
 
-impl Joining {
+impl JoinCredentials {
     #[must_use]
     pub fn identity(&self) -> Identity {
         Identity {
@@ -85,36 +86,36 @@ const JOINING: &str = "joining.json";
 const KUBECONFIG: &str = "admin.kubeconfig";
 
 impl Directory {
-    /// The directory, made if it is not there.
+    /// Opens the directory, creating it if necessary.
     ///
     /// # Errors
-    /// If it cannot be made.
+    /// If it cannot be created.
     pub fn open(path: &Path) -> Result<Self, ControlError> {
         let directory = Self { path: path.to_owned() };
-        std::fs::create_dir_all(path).map_err(|why| directory.bad("", &why))?;
+        std::fs::create_dir_all(path).map_err(|error| directory.io_error("", &error))?;
         Ok(directory)
     }
 
-    fn bad(&self, name: &str, why: &std::io::Error) -> ControlError {
+    fn io_error(&self, name: &str, why: &std::io::Error) -> ControlError {
         ControlError::Directory { path: self.path.join(name), why: why.to_string() }
     }
 
-    /// Where the log is kept.
+    /// The log's directory.
     #[must_use]
     pub fn log(&self) -> PathBuf {
         self.path.join("log")
     }
 
-    /// Where what can be rebuilt from the log is kept.
+    /// The checkpoint directory, which can be rebuilt from the log.
     #[must_use]
     pub fn state(&self) -> PathBuf {
         self.path.join("state")
     }
 
-    /// Who the member is; `None` if there is no member yet.
+    /// Reads the identity and credentials; `None` for a new directory.
     ///
     /// # Errors
-    /// If the directory is that of another member, or damaged.
+    /// If the directory belongs to another member or is corrupt, or the member was removed.
     pub fn identity(&self, name: &str) -> Result<Option<(MemberIdentity, Credentials)>, ControlError> {
         let foreign = |why: String| ControlError::Foreign { path: self.path.clone(), why };
         let Some(text) = self.read(IDENTITY)? else {
@@ -137,17 +138,17 @@ impl Directory {
         let (certificate, key, joining) = (self.read(AUTHORITY)?, self.read(AUTHORITY_KEY)?, self.joining()?);
         let known = certificate.as_deref().or(joining.as_ref().map(|joining| &*joining.authority)).unwrap_or_default();
         if !known.is_empty() && link::authority::cluster_of(known)? != identity.cluster {
-            return Err(foreign(format!("its authority is not that of cluster {}", identity.cluster)));
+            return Err(foreign(format!("its CA certificate does not belong to cluster {}", identity.cluster)));
         }
         let credentials = match (certificate, key, joining) {
             (Some(certificate), Some(key), _) => Credentials::Authority(Arc::new(Authority::open(&certificate, &key)?)),
             (_, _, Some(joining)) if !joining.certificate.is_empty() => Credentials::Joining(joining),
-            _ => return Err(foreign("the authority's files are missing".into())),
+            _ => return Err(foreign("authority.crt or authority.key is missing".into())),
         };
         Ok(Some((identity, credentials)))
     }
 
-    fn joining(&self) -> Result<Option<Joining>, ControlError> {
+    fn joining(&self) -> Result<Option<JoinCredentials>, ControlError> {
         let damaged = |why| ControlError::Foreign {
             path: self.path.join(JOINING),
             why: format!("it cannot be read ({why}): delete it and join again with a new token"),
@@ -155,28 +156,28 @@ impl Directory {
         self.read(JOINING)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
     }
 
-    /// The key with which a new member joins: the same each time, until it is a member.
+    /// The key with which a new member joins. It stays the same across attempts.
     ///
     /// # Errors
-    /// If it cannot be read or kept.
+    /// If it cannot be read or saved.
     pub fn joining_key(&self) -> Result<Key, ControlError> {
         if let Some(joining) = self.joining()? {
             return Ok(Key::of_pem(&joining.key)?);
         }
         let key = Key::generate()?;
-        self.write_joining(&Joining { key: key.private_pem.clone(), ..Joining::default() })?;
+        self.write_joining(&JoinCredentials { key: key.private_pem.clone(), ..JoinCredentials::default() })?;
         Ok(key)
     }
 
-    fn write_joining(&self, joining: &Joining) -> Result<(), ControlError> {
+    fn write_joining(&self, joining: &JoinCredentials) -> Result<(), ControlError> {
         self.write(JOINING, &serde_json::to_string_pretty(joining).unwrap_or_default())
     }
 
-    /// Keeps who the member is.
+    /// Saves the identity and credentials.
     ///
     /// # Errors
     /// If a file cannot be written.
-    pub fn keep(&self, identity: &MemberIdentity, credentials: &Credentials) -> Result<(), ControlError> {
+    pub fn save(&self, identity: &MemberIdentity, credentials: &Credentials) -> Result<(), ControlError> {
         match credentials {
             Credentials::Authority(authority) => {
                 self.write(AUTHORITY, authority.certificate_pem())?;
@@ -194,32 +195,31 @@ impl Directory {
 
     fn remove(&self, name: &str) -> Result<(), ControlError> {
         match std::fs::remove_file(self.path.join(name)) {
-            Err(why) if why.kind() != std::io::ErrorKind::NotFound => Err(self.bad(name, &why)),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.io_error(name, &error)),
             _ => Ok(()),
         }
     }
 
-    /// Gives up a member that no cluster ever took in, so that the directory can be another's. The key with which it joined stays: its
-    /// token is good for no other.
+    /// Resets the directory after a failed join. The join key is kept, because the token is valid only for it.
     ///
     /// # Errors
     /// If a file cannot be removed.
-    pub fn forget(&self) -> Result<(), ControlError> {
-        // Who it is goes last: until then the next start comes here again.
+    pub fn reset(&self) -> Result<(), ControlError> {
+        // Remove the identity last, so that an interrupted reset is repeated at the next start.
         for name in ["log", "state"] {
             match std::fs::remove_dir_all(self.path.join(name)) {
-                Err(why) if why.kind() != std::io::ErrorKind::NotFound => return Err(self.bad(name, &why)),
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(self.io_error(name, &error)),
                 _ => {}
             }
         }
         [AUTHORITY, AUTHORITY_KEY, IDENTITY].into_iter().try_for_each(|name| self.remove(name))
     }
 
-    /// Notes that the cluster has removed this member.
+    /// Records that the cluster has removed this member.
     ///
     /// # Errors
     /// If a file cannot be written.
-    pub fn keep_removed(&self, identity: &MemberIdentity) -> Result<(), ControlError> {
+    pub fn mark_removed(&self, identity: &MemberIdentity) -> Result<(), ControlError> {
         let text = serde_json::to_string_pretty(&MemberIdentity { removed: true, ..identity.clone() });
         self.write(IDENTITY, &text.unwrap_or_default())
     }
@@ -232,11 +232,11 @@ impl Directory {
         self.read(KUBECONFIG)
     }
 
-    /// Keeps the administrator's kubeconfig.
+    /// Saves the administrator's kubeconfig.
     ///
     /// # Errors
     /// If it cannot be written.
-    pub fn keep_kubeconfig(&self, text: &str) -> Result<(), ControlError> {
+    pub fn save_kubeconfig(&self, text: &str) -> Result<(), ControlError> {
         self.write(KUBECONFIG, text)
     }
 
@@ -244,25 +244,25 @@ impl Directory {
         match std::fs::read_to_string(self.path.join(name)) {
             Ok(text) => Ok(Some(text)),
             Err(why) if why.kind() == std::io::ErrorKind::InvalidData => {
-                Err(ControlError::Foreign { path: self.path.join(name), why: "it is damaged: it is no text".into() })
+                Err(ControlError::Foreign { path: self.path.join(name), why: "it is damaged: not valid UTF-8".into() })
             }
             Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(why) => Err(self.bad(name, &why)),
+            Err(why) => Err(self.io_error(name, &why)),
         }
     }
 
-    /// Beside, flushed, then renamed into place.
+    /// Replaces a file atomically and durably.
     fn write(&self, name: &str, text: &str) -> Result<(), ControlError> {
-        let beside = self.path.join(format!("{name}.new"));
+        let temporary = self.path.join(format!("{name}.new"));
         let write = || {
             let mut file =
-                std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
+                std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
-            std::fs::rename(&beside, self.path.join(name))?;
+            std::fs::rename(&temporary, self.path.join(name))?;
             std::fs::File::open(&self.path)?.sync_all()
         };
-        write().map_err(|why| self.bad(name, &why))
+        write().map_err(|error| self.io_error(name, &error))
     }
 }
 
@@ -293,12 +293,12 @@ mod tests {
         assert!(directory.identity("m1").expect("empty").is_none());
         let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
         let authority = Credentials::Authority(Arc::new(authority));
-        directory.keep(&identity(), &authority).expect("writes");
+        directory.save(&identity(), &authority).expect("writes");
         assert_eq!(directory.identity("m1").expect("reads").map(|(identity, _)| identity), Some(identity()));
-        directory.keep_removed(&identity()).expect("writes");
+        directory.mark_removed(&identity()).expect("writes");
         let gone = ControlError::Removed { name: "m1".into(), cluster: "c1".into() };
         assert_eq!(directory.identity("m1").map(|_| ()), Err(gone));
-        directory.keep(&identity(), &authority).expect("writes");
+        directory.save(&identity(), &authority).expect("writes");
         let mode = std::fs::metadata(path.join(AUTHORITY_KEY)).expect("is there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let refused = |name: &str| match directory.identity(name) {
@@ -309,7 +309,7 @@ mod tests {
         assert!(refused("m2").contains("it belongs to member m1 of cluster c1, not to m2"));
         let other = Authority::generate("c2", Millis(rt::wall())).expect("founds");
         directory.write(AUTHORITY, other.certificate_pem()).expect("writes");
-        assert!(refused("m1").contains("its authority is not that of cluster c1"));
+        assert!(refused("m1").contains("its CA certificate does not belong to cluster c1"));
         directory.write(IDENTITY, "{").expect("writes");
         assert!(refused("m1").contains("cannot be read"));
         std::fs::remove_file(path.join(IDENTITY)).expect("removes");
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_keeps_its_key_and_has_no_authority_until_it_is_a_member() {
+    fn a_joining_member_keeps_its_key_and_gets_the_ca_last() {
         let place = tempfile::tempdir().expect("a directory");
         let directory = Directory::open(place.path()).expect("opens");
         let key = directory.joining_key().expect("made").private_pem;
@@ -326,24 +326,24 @@ mod tests {
         let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
         let own =
             authority.issue(&link::authority::CertificateSubject::Member { name: "m1".into() }, Millis(rt::wall()));
-        let joining = Joining {
+        let joining = JoinCredentials {
             key: key.clone(),
             certificate: own.expect("issues").certificate_pem,
             authority: authority.certificate_pem().into(),
             reset_secret: authority.reset_secret("m1").text(),
         };
-        directory.keep(&identity(), &Credentials::Joining(joining)).expect("writes");
+        directory.save(&identity(), &Credentials::Joining(joining)).expect("writes");
         assert!(matches!(directory.identity("m1"), Ok(Some((_, Credentials::Joining(_))))));
-        directory.forget().expect("forgets");
+        directory.reset().expect("forgets");
         assert!(directory.identity("m1").expect("reads").is_none());
         assert_eq!(directory.joining_key().expect("kept").private_pem, key, "the token is good for this key only");
-        directory.keep(&identity(), &Credentials::Authority(Arc::new(authority))).expect("writes");
+        directory.save(&identity(), &Credentials::Authority(Arc::new(authority))).expect("writes");
         assert!(matches!(directory.identity("m1"), Ok(Some((_, Credentials::Authority(_))))));
         assert!(!place.path().join(JOINING).exists());
     }
 
     #[test]
-    fn a_place_that_is_no_directory_is_said_so() {
+    fn a_path_under_a_file_is_an_error() {
         let place = tempfile::NamedTempFile::new().expect("a file");
         let error = Directory::open(&place.path().join("m1")).map(|_| ()).expect_err("a file stands there");
         assert!(matches!(error, ControlError::Directory { .. }));

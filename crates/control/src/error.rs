@@ -1,4 +1,4 @@
-//! Why a member does not start, or had to stop. Each text is one line and says what to do next.
+//! Errors that prevent a member from starting or force it to stop. Each has a one-line message and a remedy.
 use std::fmt;
 use std::path::PathBuf;
 
@@ -9,41 +9,41 @@ pub enum ControlError {
         path: PathBuf,
         why: String,
     },
-    /// The directory is another member's, or holds what it must not.
+    /// The directory belongs to another member or has invalid content.
     Foreign {
         path: PathBuf,
         why: String,
     },
-    /// There is no cluster in the directory, and neither founding nor joining was asked for.
+    /// The directory is empty, and neither `--found` nor `--join` was given.
     Nothing {
         path: PathBuf,
     },
     Link(link::error::LinkError),
-    /// The audit policy cannot be read, or its log not be written.
+    /// The audit policy or the audit log cannot be opened.
     Audit {
         path: PathBuf,
         why: String,
     },
     /// The log cannot be opened or has failed.
     Log(String),
-    /// What was durable is lost, or the state is wrong: this directory must not serve again.
+    /// Durable data is lost or the state is corrupt: this directory must not serve again.
     Lost(String),
-    /// The members differ, and nobody knows who is right.
+    /// The members' states differ, and no majority agrees on one.
     Disputed(String),
     /// The API cannot be served.
     Api(String),
-    /// A file that says whom to believe cannot be used.
+    /// An authentication configuration file is unreadable or invalid.
     Trust(String),
     /// The cluster has removed this member.
     Removed {
         name: String,
         cluster: String,
     },
-    /// The cluster did not take this member in.
-    NotTaken(String),
-    /// The cluster will never take it in as who it is: its id went to another, or its place was taken.
-    NoPlace(String),
-    /// It was started at another address than the one at which the other members look for it.
+    /// The join did not complete.
+    JoinFailed(String),
+    /// The join was rejected for good: another member got this ID or made this replacement.
+    JoinRefused(String),
+    /// The link address differs from the one in the cluster's membership.
     Moved {
         known: String,
         given: String,
@@ -70,45 +70,46 @@ impl fmt::Display for ControlError {
                 f.write_str(why)
             }
             Self::Removed { name, cluster } => write!(f, "member {name} was removed from cluster {cluster}"),
-            Self::NoPlace(why) => write!(f, "the cluster did not take this member in: {why}"),
+            Self::JoinRefused(why) => write!(f, "the cluster refused to add this member: {why}"),
             Self::Moved { known, given } => {
-                write!(f, "the other members look for this one at {known}, and it was started at {given}")
+                write!(f, "this member is registered at {known}, but was started at {given}")
             }
-            Self::NotTaken(why) => {
-                write!(f, "the cluster did not take this member in: {why}; see `rutter status`, then start it again")
+            Self::JoinFailed(why) => {
+                write!(f, "cannot join the cluster: {why}; check `rutter status`, then start this member again")
             }
         }
     }
 }
 
 impl ControlError {
-    /// What is to be done about it, for the member `name`.
+    /// The operator's next step for the member `name`.
     #[must_use]
     pub fn next(&self, name: &str) -> String {
         match self {
             Self::Lost(_) => format!(
-                "put a new member in its place: `rutter member replace {name}` at another member says how; keep this directory for inquiry"
+                "replace this member: run `rutter member replace {name}` at another member; keep this directory for diagnosis"
             ),
             Self::Disputed(_) => {
-                format!("start members that are down, then {name} again: a majority tells who is right")
+                format!(
+                    "start the members that are down, then restart {name}: the majority decides which state is correct"
+                )
             }
             Self::Removed { .. } => {
-                "its directory may be deleted; `rutter member add` says how a new one joins".to_owned()
+                "its directory may be deleted; use `rutter member add` to add a new member".to_owned()
             }
             Self::Directory { .. } => {
-                "see that the directory can be read and written and its disk has room, then start it again".to_owned()
+                "check the directory's permissions and free disk space, then start it again".to_owned()
             }
-            Self::NoPlace(_) => {
-                "start it again with --join and a token that holds: it then asks for a place of its own".to_owned()
+            Self::JoinRefused(_) => {
+                "start it again with --join and a valid token: it then requests a new member ID".to_owned()
             }
             Self::Moved { known, .. } => format!(
                 "start it with `--link {known}` (or `--advertise-link {known}`); to move it: `rutter member replace {name}` at another member"
             ),
             Self::Foreign { .. } => format!(
-                "choose another directory; if this one is damaged, `rutter member replace {name}` at another member says how a new one takes its place"
+                "choose another directory; if this one is damaged, run `rutter member replace {name}` at another member"
             ),
-            // A member with a past goes on from it.
-            _ => "mend that, then start it again: it goes on from its directory".to_owned(),
+            _ => "fix this, then start it again: it resumes from its directory".to_owned(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The kubeconfig of a person with a client certificate. Pure: PEM in, YAML out, and back.
+//! Writes and reads a kubeconfig with a client certificate. Pure.
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use link::authority::Identity;

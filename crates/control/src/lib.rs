@@ -1,6 +1,8 @@
-//! One member of the quorum: wires the rooms below, runs the leader's loop, and serves nodes. No policy of its own.
-mod administrator;
+//! A control plane member: connects consensus, API server and controllers, and serves nodes. Policy is in the other
+//! crates.
+mod admin_kubeconfig;
 mod audit;
+mod authentication;
 mod bootstrap;
 mod checkpoints;
 pub mod config;
@@ -18,6 +20,5 @@ pub mod operator;
 pub mod peers;
 pub mod stop;
 mod submit;
-mod trust;
 mod wait_for_release;
 pub mod wiring;

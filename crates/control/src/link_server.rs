@@ -1,5 +1,5 @@
-//! Who knocks on link: members, nodes, and machines that have only a token. It tells them apart and leads them to the right room.
-use crate::limits::{ENTER_MAX, HELLO_MAX};
+//! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join with a token.
+use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse, MemberStatus, NodeSession, StateAt};
 use crate::nodes::Nodes;
 use crate::operator::join_tokens;
@@ -21,23 +21,24 @@ use std::sync::{Arc, OnceLock};
 use store::view::View;
 use tokio::sync::Semaphore;
 
-/// Cloning it clones the handle.
+/// Serves the link port. Clones share their state.
 #[derive(Clone)]
 pub struct LinkServer {
     pub member: Member,
     pub cluster: Arc<str>,
-    opened: Arc<OnceLock<Opened>>,
+    node_services: Arc<OnceLock<NodeServices>>,
 }
 
-/// What nodes and machines with a token are served with. A new member has it once the cluster has taken it in; until then it serves members
-/// only.
-pub struct Opened {
+/// The services for nodes and joining machines. They need the CA, so a new member serves only other members until it
+/// has joined.
+pub struct NodeServices {
     pub nodes: Nodes,
     pub authority: Arc<Authority>,
 }
 
-/// A node may come back after its directory was lost, but not beside one of its name that is well: they would end each other's sessions.
-fn free(view: &View, name: &str) -> Result<(), LinkError> {
+/// A node may rejoin after losing its directory, but not while a Ready node has its name: the two would close each
+/// other's sessions.
+fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
     let Some(node) = view.get("nodes", "", name).map(|node| node.value()) else { return Ok(()) };
     let conditions = node["status"]["conditions"].as_array().cloned().unwrap_or_default();
     let ready = conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
@@ -45,42 +46,42 @@ fn free(view: &View, name: &str) -> Result<(), LinkError> {
         return Ok(());
     }
     Err(LinkError::Refused(format!(
-        "a node {name} is there and ready: choose another name, or stop that one and try again when `kubectl get nodes` shows it NotReady"
+        "node {name} already exists and is Ready: choose another name, or stop that node and retry when `kubectl get nodes` shows it NotReady"
     )))
 }
 
 impl LinkServer {
     #[must_use]
     pub fn new(member: Member, cluster: &str) -> Self {
-        Self { member, cluster: cluster.into(), opened: Arc::default() }
+        Self { member, cluster: cluster.into(), node_services: Arc::default() }
     }
 
-    /// From now on it serves nodes and machines with a token too.
+    /// Starts serving nodes and joining machines.
     pub fn open(&self, nodes: Nodes, authority: Arc<Authority>) {
-        // It is opened once: all later ones are the same.
-        let _ = self.opened.set(Opened { nodes, authority });
+        // Later calls pass equivalent values.
+        let _ = self.node_services.set(NodeServices { nodes, authority });
     }
 
     /// # Errors
-    /// If the cluster has not taken this member in yet.
-    pub fn opened(&self) -> Result<&Opened, LinkError> {
+    /// If this member has not joined the cluster yet.
+    pub fn node_services(&self) -> Result<&NodeServices, LinkError> {
         let closed = || LinkError::Refused("this member is not part of the cluster yet; try another".into());
-        self.opened.get().ok_or_else(closed)
+        self.node_services.get().ok_or_else(closed)
     }
 
-    /// Lets peers in until `stop`.
+    /// Accepts sessions until `stop`.
     pub async fn run(self, sessions: Arc<dyn Sessions>, stop: Stop) {
-        let arriving = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-        while let Some(Some(knock)) = stop.unless(sessions.accept()).await {
-            // More handshakes than that at once: the peer tries again.
-            let Ok(place) = arriving.clone().try_acquire_owned() else { continue };
-            let door = self.clone();
+        let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+        while let Some(Some(incoming)) = stop.unless(sessions.accept()).await {
+            // Drop handshakes above the limit; the peer retries.
+            let Ok(place) = handshakes.clone().try_acquire_owned() else { continue };
+            let link_server = self.clone();
             rt::spawn("session", async move {
-                let session = knock.await;
+                let session = incoming.await;
                 drop(place);
                 match session {
-                    Ok(session) => door.serve(session).await,
-                    Err(why) => tracing::info!(%why, "a peer was not let in"),
+                    Ok(session) => link_server.serve(session).await,
+                    Err(error) => tracing::info!(%error, "session handshake failed"),
                 }
             });
         }
@@ -89,34 +90,40 @@ impl LinkServer {
     /// Serves a session until it ends.
     pub async fn serve(&self, session: Session) {
         match session.peer().clone() {
-            Peer::Node(_) => match self.opened() {
-                Ok(opened) => opened.nodes.serve(session).await,
-                Err(why) => session.close(&why.to_string()),
+            Peer::Node(_) => match self.node_services() {
+                Ok(node_services) => node_services.nodes.serve(session).await,
+                Err(error) => session.close(&error.to_string()),
             },
             Peer::Member(name) => {
                 while let Ok((sender, receiver)) = session.accept().await {
-                    let (door, name) = (self.clone(), name.clone());
+                    let (link_server, name) = (self.clone(), name.clone());
                     rt::spawn("member stream", async move {
-                        if let Err(why) = door.stream(&name, sender, receiver).await {
-                            tracing::debug!(member = name, %why, "a stream of a member broke");
+                        if let Err(error) = link_server.serve_member_stream(&name, sender, receiver).await {
+                            tracing::debug!(member = name, %error, "a stream from another member failed");
                         }
                     });
                 }
             }
             Peer::Anonymous => {
-                if rt::timeout(HELLO_MAX, self.stranger(&session)).await.is_none() {
-                    session.close("no request to join came in time");
+                if rt::timeout(HELLO_TIMEOUT, self.serve_join(&session)).await.is_none() {
+                    session.close("timed out waiting for the join request");
                 }
             }
         }
     }
 
-    /// One stream of the member `from`.
-    async fn stream(&self, from: &str, mut sender: Sender, mut receiver: Receiver) -> Result<(), LinkError> {
+    /// Serves one stream from the member `from`.
+    async fn serve_member_stream(
+        &self,
+        from: &str,
+        mut sender: Sender,
+        mut receiver: Receiver,
+    ) -> Result<(), LinkError> {
         let Some(first) = receiver.frame().await? else { return Ok(()) };
         if let [CONSENSUS, ids @ ..] = &*first {
-            let ids: [u8; 16] =
-                ids.try_into().map_err(|_| FrameError::Malformed("two members' ids have 16 bytes".into()))?;
+            let ids: [u8; 16] = ids
+                .try_into()
+                .map_err(|_| FrameError::Malformed("the two member IDs must have 16 bytes together".into()))?;
             let ids = u128::from_be_bytes(ids);
             let (from, to) = ((ids >> 64) as u64, ids as u64);
             let Some(request) = receiver.frame().await? else { return Ok(()) };
@@ -128,63 +135,64 @@ impl LinkServer {
             sender.frame(&answer).await?;
             return sender.finish().await;
         }
-        let asked: MemberRequest =
+        let request: MemberRequest =
             serde_json::from_slice(&first).map_err(|why| FrameError::Malformed(why.to_string()))?;
-        let told = match asked {
+        let response = match request {
             MemberRequest::NodeStream { node, stream } => {
-                return self.opened()?.nodes.relay(&node, stream, sender, receiver).await;
+                return self.node_services()?.nodes.relay(&node, stream, sender, receiver).await;
             }
             MemberRequest::Status => MemberResponse::Status(Box::new(self.status())),
             MemberRequest::Nodes => MemberResponse::Nodes(self.node_sessions()),
             MemberRequest::State { index } => MemberResponse::State(self.state_at(index)),
-            MemberRequest::Enter { name, .. } if name != from => {
-                MemberResponse::Refused { why: format!("member {from} cannot enter under the name {name}") }
+            MemberRequest::Join { name, .. } if name != from => {
+                MemberResponse::Refused { why: format!("member {from} cannot join under the name {name}") }
             }
-            MemberRequest::Enter { id, name, link, api, replaces } => {
-                self.enter(MemberInfo { id, name, link, api }, replaces).await
+            MemberRequest::Join { id, name, link, api, replaces } => {
+                self.add_member(MemberInfo { id, name, link, api }, replaces).await
             }
         };
-        sender.json(&told).await?;
+        sender.json(&response).await?;
         sender.finish().await
     }
 
-    async fn enter(&self, info: MemberInfo, replaces: Option<u64>) -> MemberResponse {
-        let authority = match self.opened() {
-            Ok(opened) => &opened.authority,
-            Err(why) => return MemberResponse::Later { why: why.to_string() },
+    async fn add_member(&self, info: MemberInfo, replaces: Option<u64>) -> MemberResponse {
+        let authority = match self.node_services() {
+            Ok(node_services) => &node_services.authority,
+            Err(why) => return MemberResponse::Retry { why: why.to_string() },
         };
-        tracing::info!(name = info.name, id = info.id, link = info.link, "a member asks to be taken in");
-        let standings = self.member.members();
-        // One that asks again has been announced.
-        if !standings.iter().any(|standing| standing.info.id == info.id) {
-            let named = |id| standings.iter().find(|standing| Some(standing.info.id) == id);
-            let place = named(replaces).map(|gone| format!(" in the place of id {}", gone.info.id)).unwrap_or_default();
-            let what = format!("member {} (id {}, at {}) is to be taken in{place}", info.name, info.id, info.link);
+        tracing::info!(name = info.name, id = info.id, link = info.link, "received a request to add a member");
+        let membership = self.member.members();
+        // A retry is already recorded in the log.
+        if !membership.iter().any(|entry| entry.info.id == info.id) {
+            let named = |id| membership.iter().find(|entry| Some(entry.info.id) == id);
+            let place =
+                named(replaces).map(|replaced| format!(" to replace id {}", replaced.info.id)).unwrap_or_default();
+            let what = format!("adding member {} (id {}, at {}){place}", info.name, info.id, info.link);
             let actor = format!("system:rutter:member:{}", info.name);
             if let Err(why) =
                 record_membership_change(&self.member, Actor { actor: &actor, agent: "rutter control" }, &what).await
             {
-                return MemberResponse::Later { why: why.to_string() };
+                return MemberResponse::Retry { why: why.to_string() };
             }
         }
-        let entering = async {
+        let change = async {
             match replaces {
-                Some(gone) => self.member.replace(gone, info).await,
+                Some(replaced) => self.member.replace(replaced, info).await,
                 None => self.member.add(info).await,
             }
         };
-        match rt::timeout(ENTER_MAX, entering).await {
-            Some(Ok(())) => MemberResponse::Taken {
+        match rt::timeout(JOIN_TIMEOUT, change).await {
+            Some(Ok(())) => MemberResponse::Joined {
                 authority: authority.certificate_pem().to_owned(),
                 authority_key: authority.key_pem().to_owned(),
             },
             Some(Err(ChangeError::Refused(why))) => MemberResponse::Refused { why },
-            Some(Err(why)) => MemberResponse::Later { why: why.to_string() },
-            None => MemberResponse::Later { why: "it takes too long".into() },
+            Some(Err(why)) => MemberResponse::Retry { why: why.to_string() },
+            None => MemberResponse::Retry { why: "the membership change timed out".into() },
         }
     }
 
-    /// How this member is.
+    /// This member's role, progress and health.
     #[must_use]
     pub fn status(&self) -> MemberStatus {
         let status = self.member.status();
@@ -209,11 +217,11 @@ impl LinkServer {
             health,
             version: env!("CARGO_PKG_VERSION").into(),
             pid: std::process::id(),
-            nodes: self.opened().map_or(0, |opened| opened.nodes.count()) as u64,
+            nodes: self.node_services().map_or(0, |node_services| node_services.nodes.count()) as u64,
         }
     }
 
-    /// This member's state after the entry at `index`, if that is one of the newest.
+    /// This member's state hash after the entry at `index`, if that entry is recent.
     #[must_use]
     pub fn state_at(&self, index: u64) -> Option<StateAt> {
         let (revision, hash) = self.member.state_at(index)?;
@@ -223,24 +231,24 @@ impl LinkServer {
     /// The nodes that have a session here.
     #[must_use]
     pub fn node_sessions(&self) -> Vec<NodeSession> {
-        let (view, Ok(opened)) = (self.member.view(), self.opened()) else { return Vec::new() };
+        let (view, Ok(node_services)) = (self.member.view(), self.node_services()) else { return Vec::new() };
         let sessions = view.list("nodes", None).filter_map(|node| {
-            let (since, remote, version) = opened.nodes.session(&node.key.name)?;
+            let (since, remote, version) = node_services.nodes.session(&node.key.name)?;
             Some(NodeSession { node: node.key.name.to_string(), since: since.rfc3339(), remote, version })
         });
         sessions.collect()
     }
 
-    /// Hears the one request of a peer without a certificate.
-    async fn stranger(&self, session: &Session) {
+    /// Serves the join request of a peer without a certificate.
+    async fn serve_join(&self, session: &Session) {
         let Ok((mut sender, mut receiver)) = session.accept().await else { return };
         let Ok(Some(request)) = receiver.json::<JoinRequest>().await else {
-            return session.close("that is no request to join");
+            return session.close("invalid join request");
         };
         let answer = match self.admit(&request).await {
             Ok(answer) => answer,
             Err(why) => {
-                tracing::info!(remote = session.remote(), name = request.name, %why, "not let in");
+                tracing::info!(remote = session.remote(), name = request.name, error = %why, "rejected a join request");
                 JoinResponse::Refused { why: why.to_string() }
             }
         };
@@ -250,58 +258,60 @@ impl LinkServer {
     }
 
     async fn admit(&self, request: &JoinRequest) -> Result<JoinResponse, LinkError> {
-        let authority = &self.opened()?.authority;
+        let authority = &self.node_services()?.authority;
         let token = Token::parse(&request.token)?;
         if token.pin != authority.pin()? {
-            return Err(LinkError::Token(format!("it is of another cluster than {}", self.cluster)));
+            return Err(LinkError::Token(format!("it is for another cluster, not for {}", self.cluster)));
         }
         let unavailable = |_| LinkError::Refused("the cluster has no leader at the moment; try again".into());
         let view = self.member.linearizable().await.map_err(unavailable)?;
         let now = Millis(rt::wall());
         let kept = join_tokens::kept(&view, &token.id);
         token.check(kept.as_ref(), &authority.token_key(), token.role, now)?;
-        let standings = self.member.members();
+        let membership = self.member.members();
         let name = request.name.clone();
         let mut replaces = None;
         let (holder, reset_secret, member_id) = match token.role {
             Role::Node => {
-                free(&view, &name)?;
+                check_node_name(&view, &name)?;
                 (CertificateSubject::NewNode { name }, None, None)
             }
             Role::Member => {
-                replaces = self.place(&name, kept.and_then(|kept| kept.replaces))?;
+                replaces = self.replaced_member(&name, kept.and_then(|kept| kept.replaces))?;
                 let secret = authority.reset_secret(&name).text();
                 (CertificateSubject::Member { name }, Some(secret), Some(self.member.free_id()))
             }
         };
         let certificate = authority.sign(&holder, &request.public_key, now)?;
-        join_tokens::spend(&self.member, &view, &token, &request.name, &request.public_key).await?;
-        tracing::info!(name = request.name, role = token.role.text(), token = token.id, "let in");
+        join_tokens::redeem(&self.member, &view, &token, &request.name, &request.public_key).await?;
+        tracing::info!(name = request.name, role = token.role.text(), token = token.id, "accepted a join request");
         Ok(JoinResponse::Welcome {
             member_id,
             cluster: self.cluster.to_string(),
             certificate,
             authority: authority.certificate_pem().to_owned(),
             reset_secret,
-            members: standings.into_iter().map(|standing| standing.info.link).collect(),
+            members: membership.into_iter().map(|entry| entry.info.link).collect(),
             replaces,
         })
     }
 
-    /// Whose place a new member `name` takes, whose token is for the place of `replaces`; `None` if it is one more.
-    fn place(&self, name: &str, replaces: Option<u64>) -> Result<Option<u64>, LinkError> {
-        let standings = self.member.members();
-        let named = |gone: u64| standings.iter().find(|standing| standing.info.id == gone).map(|gone| &*gone.info.name);
+    /// Checks the new member's name against its token. Returns the ID of the member that it replaces, if any.
+    fn replaced_member(&self, name: &str, replaces: Option<u64>) -> Result<Option<u64>, LinkError> {
+        let membership = self.member.members();
+        let named = |replaced: u64| {
+            membership.iter().find(|entry| entry.info.id == replaced).map(|replaced| &*replaced.info.name)
+        };
         match replaces.map(named) {
-            Some(Some(gone)) if gone == name => Ok(replaces),
-            Some(Some(gone)) => {
-                Err(LinkError::Refused(format!("the token is for a new member {gone}, not for {name}: use that name")))
-            }
+            Some(Some(replaced)) if replaced == name => Ok(replaces),
+            Some(Some(replaced)) => Err(LinkError::Refused(format!(
+                "the token is for a new member {replaced}, not for {name}: use that name"
+            ))),
             Some(None) => Err(LinkError::Refused(
-                "the member whose place the token gives has been replaced or removed: make a new token".into(),
+                "the member that this token replaces has already been replaced or removed: create a new token".into(),
             )),
-            None if standings.iter().any(|standing| standing.info.name == name) => Err(LinkError::Refused(format!(
-                "this cluster has a member {name}: `rutter member replace {name}` puts a new one in its place, or choose another name"
+            None if membership.iter().any(|entry| entry.info.name == name) => Err(LinkError::Refused(format!(
+                "this cluster has a member {name}: replace it with `rutter member replace {name}`, or choose another name"
             ))),
             None => Ok(None),
         }

@@ -1,9 +1,9 @@
-//! One member of the quorum as a process: directory, log, link and API listener, on which `wiring` puts it together. It holds no rule
-//! of its own.
-use crate::administrator::Administrator;
+//! A member as a process: opens the data directory, the log, the link port and the API listener, and passes them to
+//! `wiring`.
+use crate::admin_kubeconfig::AdminKubeconfig;
 use crate::checkpoints::Checkpoints;
-use crate::config::{Begin, Config};
-use crate::directory::{Credentials, Directory, Joining, MemberIdentity};
+use crate::config::{Config, StartMode};
+use crate::directory::{Credentials, Directory, JoinCredentials, MemberIdentity};
 use crate::error::ControlError;
 use crate::limits::{HEALTH_POLL, KEPT_SEGMENTS_MIN, LEADING_POLL, SEGMENT_BYTES_MIN};
 use crate::operator::Operator;
@@ -26,7 +26,7 @@ use store::disk::real::RealDisk;
 use store::log::Log;
 
 /// A running member.
-pub struct Running {
+pub struct RunningMember {
     wired: WiredMember,
     cluster: Arc<str>,
     endpoint: Endpoint,
@@ -36,37 +36,37 @@ pub struct Running {
     identity: MemberIdentity,
 }
 
-/// Starts a member: founds a cluster, joins one, or goes on from the directory.
+/// Starts a member: founds a cluster, joins one, or resumes from the directory.
 ///
 /// # Errors
-/// One line that says what is in the way.
-pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, ControlError>> {
+/// If the directory or a port cannot be used, or the join fails.
+pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlError>> {
     Box::pin(async move {
         link::peer::check_name(&config.name)?;
         let directory = Directory::open(&config.dir)?;
         let (mut identity, credentials) = match directory.identity(&config.name)? {
             Some((identity, credentials)) => {
-                check(config, &identity, credentials.authority_pem())?;
+                check_start_mode(config, &identity, credentials.authority_pem())?;
                 (identity, credentials)
             }
-            None => begin(config, &directory).await?,
+            None => first_start(config, &directory).await?,
         };
-        let others = crate::trust::others(config)?;
+        let others = crate::authentication::others(config)?;
         let now = Millis(rt::wall());
         let cluster: Arc<str> = identity.cluster.as_str().into();
-        let (own, secret) = proof(&identity.name, &credentials, now)?;
-        let taken = |why: &LinkError| matches!(why, LinkError::AddressInUse { .. });
+        let (own, secret) = link_identity(&identity.name, &credentials, now)?;
+        let taken = |error: &LinkError| matches!(error, LinkError::AddressInUse { .. });
         let endpoint =
             wait_for_release::retry_while_in_use(taken, || Endpoint::serve(config.link, &own, secret)).await?;
         let link = endpoint.local_address()?;
-        let locked = |why: &DiskError| matches!(why, DiskError::Locked(_));
+        let locked = |error: &DiskError| matches!(error, DiskError::Locked(_));
         let disk = wait_for_release::retry_while_in_use(locked, || RealDisk::open(&directory.log())).await;
-        let disk = Arc::new(disk.map_err(|why| ControlError::Log(why.to_string()))?);
+        let disk = Arc::new(disk.map_err(|error| ControlError::Log(error.to_string()))?);
         let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
         if identity.entered && log.reader().last().is_none() && log.purged().is_none() {
-            // What it acknowledged is gone: it must neither vote nor, if it was the first, found another cluster of this name.
+            // Acknowledged entries are lost, so it must not vote, or found a second cluster of the same name.
             let place = directory.log().display().to_string();
-            return Err(ControlError::Lost(format!("{place}: the log of this member is gone")));
+            return Err(ControlError::Lost(format!("{place}: the log of this member is missing or empty")));
         }
         let untouched = !identity.entered && log.reader().last().is_none() && log.purged().is_none();
         let listener = SocketAddr::new(config.api.ip(), config.api.port());
@@ -77,7 +77,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, ControlError>> {
             api: config.advertise_api.clone().unwrap_or_else(|| listener.to_string()),
         };
         let checkpoints: Arc<dyn consensus::CheckpointStore> = Arc::new(Checkpoints::open(directory.state()));
-        let given = MemberParts {
+        let parts = MemberParts {
             info: info.clone(),
             identity: identity.clone(),
             authority: match credentials {
@@ -92,30 +92,30 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, ControlError>> {
             audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
             others,
         };
-        let mut wired = match wire(given).await {
-            // Several joined at once, and one of them was faster: nothing was ever acknowledged here, so it may begin anew.
-            Err(ControlError::NoPlace(why)) if untouched => {
-                directory.forget()?;
-                return Err(ControlError::NoPlace(why));
+        let mut wired = match wire(parts).await {
+            // A concurrent join won. This member has never acknowledged an entry, so it can start over.
+            Err(ControlError::JoinRefused(error)) if untouched => {
+                directory.reset()?;
+                return Err(ControlError::JoinRefused(error));
             }
             wired => wired?,
         };
         let authority = wired.authority.clone();
         if !identity.entered {
             identity.entered = true;
-            directory.keep(&identity, &Credentials::Authority(authority.clone()))?;
+            directory.save(&identity, &Credentials::Authority(authority.clone()))?;
         }
         let server = serve_api(config, &authority, &info, wired.api.clone(), now).await?;
         wired.begin(server.address());
-        let administrator = Administrator::new(&directory, &authority, &cluster, &info, server.address());
+        let administrator = AdminKubeconfig::new(&directory, &authority, &cluster, &info, server.address());
         administrator.begin(&wired.member, now).await?;
         wired.tasks.push(rt::spawn("administrator", administrator.run(wired.stop.clone())));
-        tracing::info!(cluster = &*cluster, member = identity.name, api = %server.address(), %link, "member runs");
-        Ok(Running { wired, cluster, endpoint, server, link, directory, identity })
+        tracing::info!(cluster = &*cluster, member = identity.name, api = %server.address(), %link, "member started");
+        Ok(RunningMember { wired, cluster, endpoint, server, link, directory, identity })
     })
 }
 
-impl Running {
+impl RunningMember {
     /// Where the API is served.
     #[must_use]
     pub fn api(&self) -> SocketAddr {
@@ -133,7 +133,7 @@ impl Running {
         &self.cluster
     }
 
-    /// What operates it.
+    /// The handler of administrative operations.
     #[must_use]
     pub fn operator(&self) -> &Operator {
         &self.wired.operator
@@ -144,7 +144,7 @@ impl Running {
         &self.wired.member
     }
 
-    /// Waits until the member can no longer serve; gives why.
+    /// Waits until the member can no longer serve, and returns the reason.
     pub async fn failed(&self) -> ControlError {
         loop {
             match self.wired.member.status().health {
@@ -162,8 +162,8 @@ impl Running {
                     ));
                 }
                 Health::Removed => {
-                    if let Err(why) = self.directory.keep_removed(&self.identity) {
-                        tracing::warn!(%why, "that this member was removed could not be noted");
+                    if let Err(why) = self.directory.mark_removed(&self.identity) {
+                        tracing::warn!(error = %why, "cannot record this member's removal in its directory; stopping anyway");
                     }
                     let (name, cluster) = (self.identity.name.clone(), self.identity.cluster.clone());
                     return ControlError::Removed { name, cluster };
@@ -173,43 +173,43 @@ impl Running {
         }
     }
 
-    /// Stops in order: no new work, then the API, then the log. What was acknowledged is on the disk.
+    /// Shuts down gracefully: background tasks, then the API, then the log. Acknowledged writes are on disk.
     pub async fn stop(self) {
         let WiredMember { member, stop, tasks, .. } = self.wired;
         stop.stop();
         if member.leading().is_some() {
-            // The others need not wait for an election. If there are none, nothing is lost.
+            // Spare the others an election timeout. A failure is harmless.
             let _ = rt::timeout(LEADING_POLL * 10, member.transfer_leadership(None)).await;
         }
         self.server.stop().await;
         for task in tasks {
-            // A task that panicked has nothing left to end.
+            // A task that panicked has already ended.
             let _ = task.await;
         }
         member.stop().await;
-        self.endpoint.close("this member stops").await;
+        self.endpoint.close("the member is shutting down").await;
     }
 }
 
-/// Whether the directory's member is the one that is meant: one with a past goes on from it, and neither founds nor joins again.
-fn check(config: &Config, identity: &MemberIdentity, authority_pem: &str) -> Result<(), ControlError> {
+/// Checks that the start mode fits the existing identity: a member never founds or joins a second cluster.
+fn check_start_mode(config: &Config, identity: &MemberIdentity, authority_pem: &str) -> Result<(), ControlError> {
     let pin = link::authority::pin(authority_pem)?;
     let foreign = |why: String| Err(ControlError::Foreign { path: config.dir.clone(), why });
     let (name, cluster) = (&identity.name, &identity.cluster);
     match &config.begin {
-        Begin::Found if !identity.founder => {
+        StartMode::Found if !identity.founder => {
             foreign(format!("it holds member {name}, which joined cluster {cluster}: it cannot found another"))
         }
-        // A token that cannot be read any more is as good as none: it was needed the first time only.
-        Begin::Join { token, .. } if Token::parse(token).is_ok_and(|token| token.pin != pin) => {
-            foreign(format!("it holds member {name} of cluster {cluster}, and the token is of another cluster"))
+        // An invalid token is ignored, because only the first start needs it.
+        StartMode::Join { token, .. } if Token::parse(token).is_ok_and(|token| token.pin != pin) => {
+            foreign(format!("it holds member {name} of cluster {cluster}, but the token is for another cluster"))
         }
-        Begin::Found | Begin::Join { .. } | Begin::Resume => Ok(()),
+        StartMode::Found | StartMode::Join { .. } | StartMode::Resume => Ok(()),
     }
 }
 
-/// The certificate with which the member `name` serves and dials link, and its secret for resets.
-fn proof(name: &str, credentials: &Credentials, now: Millis) -> Result<(Identity, ResetSecret), ControlError> {
+/// The member's link certificate and its secret for QUIC stateless resets.
+fn link_identity(name: &str, credentials: &Credentials, now: Millis) -> Result<(Identity, ResetSecret), ControlError> {
     match credentials {
         Credentials::Authority(authority) => Ok((
             authority.issue(&CertificateSubject::Member { name: name.to_owned() }, now)?,
@@ -217,19 +217,19 @@ fn proof(name: &str, credentials: &Credentials, now: Millis) -> Result<(Identity
         )),
         Credentials::Joining(joining) => {
             let secret = ResetSecret::parse(&joining.reset_secret);
-            let damaged = || LinkError::Certificate("what the member joined with is damaged".into());
+            let damaged = || LinkError::Certificate("the reset secret in joining.json is damaged".into());
             Ok((joining.identity(), secret.ok_or_else(damaged)?))
         }
     }
 }
 
-/// A member's first start: it founds a cluster, or is let into one.
-async fn begin(config: &Config, directory: &Directory) -> Result<(MemberIdentity, Credentials), ControlError> {
+/// A member's first start: creates the CA, or exchanges the join token for a certificate.
+async fn first_start(config: &Config, directory: &Directory) -> Result<(MemberIdentity, Credentials), ControlError> {
     let now = Millis(rt::wall());
     let name = config.name.clone();
     let begun = match &config.begin {
-        Begin::Resume => return Err(ControlError::Nothing { path: config.dir.clone() }),
-        Begin::Found => {
+        StartMode::Resume => return Err(ControlError::Nothing { path: config.dir.clone() }),
+        StartMode::Found => {
             let cluster = format!("rutter-{:08x}", rt::random() >> 32);
             let authority = Authority::generate(&cluster, now)?;
             let members = Vec::new();
@@ -247,16 +247,16 @@ async fn begin(config: &Config, directory: &Directory) -> Result<(MemberIdentity
                 Credentials::Authority(Arc::new(authority)),
             )
         }
-        Begin::Join { addresses, token } => {
+        StartMode::Join { addresses, token } => {
             let token = Token::parse(token)?;
             let key = directory.joining_key()?;
             let joined = link::join::join(addresses, &token, Role::Member, &name, &key).await?;
             let (Some(reset_secret), Some(id)) = (joined.reset_secret, joined.member_id) else {
-                return Err(ControlError::NotTaken("the member that was asked is of another version".into()));
+                return Err(ControlError::JoinFailed("the contacted member runs an incompatible version".into()));
             };
             let own = joined.identity;
             let (key, certificate, authority) = (own.key_pem, own.certificate_pem, own.authority_pem);
-            let joining = Joining { key, certificate, authority, reset_secret };
+            let joining = JoinCredentials { key, certificate, authority, reset_secret };
             let members = if joined.members.is_empty() { addresses.clone() } else { joined.members };
             let (cluster, replaces) = (joined.cluster, joined.replaces);
             (
@@ -265,7 +265,7 @@ async fn begin(config: &Config, directory: &Directory) -> Result<(MemberIdentity
             )
         }
     };
-    directory.keep(&begun.0, &begun.1)?;
+    directory.save(&begun.0, &begun.1)?;
     Ok(begun)
 }
 
@@ -278,12 +278,12 @@ fn open_log(
     let mut id = [0; 16];
     id.copy_from_slice(&blake3::hash(cluster.as_bytes()).as_bytes()[..16]);
     let mut options = store::log::Options { cluster: Some(u128::from_le_bytes(id)), ..store::log::Options::default() };
-    // Segments go whole, so that a small bound needs small ones.
+    // Retention deletes whole segments, so a small limit needs small segments.
     let small = keep_bytes.map_or(u64::MAX, |bytes| bytes / KEPT_SEGMENTS_MIN);
     options.segment_bytes = options.segment_bytes.min(small.max(SEGMENT_BYTES_MIN));
-    Log::open(disk, options).map_err(|why| {
-        let text = format!("{}: {why}", directory.log().display());
-        if why.lost() { ControlError::Lost(text) } else { ControlError::Log(text) }
+    Log::open(disk, options).map_err(|error| {
+        let text = format!("{}: {error}", directory.log().display());
+        if error.lost() { ControlError::Lost(text) } else { ControlError::Log(text) }
     })
 }
 
@@ -304,5 +304,5 @@ async fn serve_api(
         key: own.key_pem.into_bytes(),
         client_authority: own.authority_pem.into_bytes(),
     };
-    Server::start(config.api, &identity, api).await.map_err(|why| ControlError::Api(why.to_string()))
+    Server::start(config.api, &identity, api).await.map_err(|error| ControlError::Api(error.to_string()))
 }

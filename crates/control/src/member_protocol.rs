@@ -1,29 +1,29 @@
-//! What members say to each other beside consensus: questions and answers on streams of their own. Shapes only.
+//! Requests and responses between members, other than Raft's. Each request has its own stream.
 use link::message::NodeStream;
 use serde::{Deserialize, Serialize};
 
-/// The head of a stream from one member to another.
+/// The first message of a stream between members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MemberRequest {
-    /// How are you? Answered by `Told::Status`.
+    /// Answered by `MemberResponse::Status`.
     Status,
-    /// I am running and have my log: take me in, first without a vote. Answered by `Told::Taken` when I have one.
-    #[serde(rename_all = "camelCase")]
-    Enter {
+    /// Adds the sender as a learner, then promotes it. Answered by `MemberResponse::Joined` when it is a voter.
+    #[serde(rename = "enter", rename_all = "camelCase")]
+    Join {
         id: u64,
         name: String,
         link: String,
         api: String,
-        /// The member whose place I take.
+        /// The ID of the member that the sender replaces.
         #[serde(default)]
         replaces: Option<u64>,
     },
-    /// A stream to a node that has its session with you. What the node answers is passed on as it is.
+    /// Relays this stream to a node that has a session with the receiver.
     NodeStream { node: String, stream: NodeStream },
-    /// Which nodes have a session with you? Answered by `Told::Nodes`.
+    /// Lists the receiver's node sessions. Answered by `MemberResponse::Nodes`.
     Nodes,
-    /// What was your state after the entry at this log index? Answered by `Told::State`.
+    /// Requests the state hash after this log index. Answered by `MemberResponse::State`.
     State { index: u64 },
 }
 
@@ -32,25 +32,26 @@ pub enum MemberRequest {
 pub enum MemberResponse {
     Status(Box<MemberStatus>),
     Nodes(Vec<NodeSession>),
-    /// `None`: the entry is not applied yet, or long ago.
+    /// `None` if the entry is not applied yet or is too old.
     State(Option<StateAt>),
-    /// The member has its vote, and from now on the cluster's authority (PEM).
-    #[serde(rename_all = "camelCase")]
-    Taken {
+    /// The sender is now a voter, and receives the CA certificate and key (PEM).
+    #[serde(rename = "taken", rename_all = "camelCase")]
+    Joined {
         authority: String,
         authority_key: String,
     },
-    /// It will not be done.
+    /// A permanent failure.
     Refused {
         why: String,
     },
-    /// It was not done, or not yet: ask again.
-    Later {
+    /// A temporary failure: retry.
+    #[serde(rename = "later")]
+    Retry {
         why: String,
     },
 }
 
-/// How a member is and how far it has come.
+/// A member's role, progress and health.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberStatus {
@@ -62,7 +63,7 @@ pub struct MemberStatus {
     pub last_index: u64,
     pub applied_index: u64,
     pub revision: u64,
-    /// `well`, or what ails it.
+    /// `well`, or a description of the failure.
     pub health: String,
     pub version: String,
     pub pid: u32,
@@ -70,7 +71,7 @@ pub struct MemberStatus {
     pub nodes: u64,
 }
 
-/// What a member's state was after one entry.
+/// A member's state hash after one entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StateAt {
@@ -84,20 +85,20 @@ pub struct StateAt {
 #[serde(rename_all = "camelCase")]
 pub struct ClusterStatus {
     pub cluster: String,
-    /// The member that answers.
+    /// The member that served the request.
     pub asked: String,
     pub leader: Option<String>,
     pub term: u64,
     pub revision: u64,
-    /// RFC 3339: the newest entry's stamp.
+    /// The newest entry's timestamp (RFC 3339).
     pub time: String,
     pub objects: u64,
     pub members: Vec<MemberLine>,
     pub nodes: Vec<NodeLine>,
 }
 
-/// A member, as it tells of itself (nothing, if it gave no answer), and its state hash at the newest entry that every answering
-/// member has applied.
+/// A member's own status (absent if it did not respond), and its state hash at the newest entry that all responding
+/// members have applied.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberLine {
@@ -107,7 +108,7 @@ pub struct MemberLine {
     pub api: String,
     pub voter: bool,
     pub role: String,
-    /// `well`, or what ails it, or that it gave no answer.
+    /// `well`, or why the member is unhealthy or unreachable.
     pub health: String,
     pub pid: Option<u32>,
     pub version: Option<String>,

@@ -1,5 +1,5 @@
-//! The member's side of node sessions: what concerns a node goes out, what it reports comes in. Nodes have sessions with the
-//! leader only. A session is the node's heartbeat: whether a node lives is never written while nothing changes.
+//! The member's side of node sessions: sends each node the objects that it needs and receives its reports. Nodes
+//! connect only to the leader. The session is the node's heartbeat, so liveness causes no writes until it changes.
 mod certificate;
 mod liveness;
 mod report;
@@ -11,7 +11,7 @@ mod updates;
 mod validation;
 mod writes;
 
-use crate::limits::{HELLO_MAX, NODE_QUEUE_MAX, NODE_WRITE_BYTES, SESSIONS_MAX, THROUGH_EVERY, THROUGH_PAUSE_MIN};
+use crate::limits::{HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, SESSIONS_MAX, THROUGH_EVERY, THROUGH_PAUSE_MIN};
 use crate::peers::Peers;
 use crate::stop::Stop;
 use api::injected_bugs::{Bug, injected};
@@ -27,32 +27,32 @@ use link::frame::FrameError;
 use link::message::{FromNode, ToNode};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
-use routes::{ROUTES, Routes};
-use sessions::Table;
+use routes::{ROUTES, RouteCache};
+use sessions::SessionTable;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Poll;
 use store::watch::{RevisionTooOld, WatchFilter};
 use tokio::sync::mpsc;
-use updates::{Feed, NAMED, NODES, NodeUpdate, PODS, SHARED};
-use writes::Author;
+use updates::{Feed, NODES, NodeUpdate, PODS, REFERENCED, SHARED};
+use writes::ReportWriter;
 
-/// The domain of names inside the cluster.
+/// The cluster's DNS domain.
 const CLUSTER_DOMAIN: &str = "cluster.local";
 
-/// The nodes' side of one member. Cloning it clones the handle.
+/// Serves the node sessions of one member. Clones share their state.
 #[derive(Clone)]
 pub struct Nodes {
     member: Member,
     /// This member's name.
     name: Arc<str>,
-    /// Its way to the other members; `None` if it has none.
+    /// Connections to the other members, if there are any.
     peers: Option<Peers>,
-    table: Arc<Table>,
-    routes: Arc<Routes>,
-    /// What the tokens of its pods are signed with.
+    table: Arc<SessionTable>,
+    routes: Arc<RouteCache>,
+    /// Signs the service account tokens of pods.
     signer: Arc<Signer>,
-    /// What renews the nodes' certificates; `None`: they are not renewed.
+    /// The CA that renews node certificates; `None` disables renewal.
     authority: Option<Arc<Authority>>,
 }
 
@@ -71,26 +71,26 @@ impl Nodes {
         }
     }
 
-    /// The same, signing tokens as the API does, and the nodes' certificates.
+    /// Sets the API server's token signer and the CA for node certificates.
     #[must_use]
     pub fn signing(self, signer: Arc<Signer>, authority: Arc<Authority>) -> Self {
         Self { signer, authority: Some(authority), ..self }
     }
 
-    /// Watches over leadership and over nodes that have gone silent, until `stop`.
+    /// Monitors leadership and node liveness until `stop`.
     pub async fn run(self, stop: Stop) {
         stop.unless(liveness::run(&self.member, &self.table)).await;
-        self.table.close_all("this member stops");
+        self.table.close_all("the member is shutting down");
     }
 
     /// Serves one node until its session ends.
     pub async fn serve(&self, session: Session) {
-        let Peer::Node(node) = session.peer().clone() else { return session.close("this is no node") };
-        let why = match self.converse(&session, &node).await {
-            Err(why) | Ok(why) => why,
+        let Peer::Node(node) = session.peer().clone() else { return session.close("the peer is not a node") };
+        let error = match self.run_session(&session, &node).await {
+            Err(error) | Ok(error) => error,
         };
-        tracing::info!(node, remote = session.remote(), %why, "node session ended");
-        session.close(&why.to_string());
+        tracing::info!(node, remote = session.remote(), %error, "node session ended");
+        session.close(&error.to_string());
     }
 
     /// How many nodes have a session here.
@@ -99,62 +99,64 @@ impl Nodes {
         self.table.count()
     }
 
-    /// Since when a node has a session here, from where, and with which version of the agent.
+    /// The start time, remote address and agent version of the node's session.
     #[must_use]
     pub fn session(&self, node: &str) -> Option<(Millis, String, String)> {
         let connected = self.table.get(node)?;
         Some((connected.since, connected.session.remote().to_owned(), connected.version))
     }
 
-    async fn converse(&self, session: &Session, node: &str) -> Result<LinkError, LinkError> {
-        let closed = |why: &str| LinkError::Closed(why.into());
+    async fn run_session(&self, session: &Session, node: &str) -> Result<LinkError, LinkError> {
+        let closed = |error: &str| LinkError::Closed(error.into());
         let hello = async {
             let (sender, mut receiver) = session.accept().await?;
             let hello: Option<FromNode> = receiver.json().await?;
             Ok::<_, LinkError>((sender, receiver, hello))
         };
-        let late = || closed("the node did not say hello in time");
-        let (mut sender, receiver, hello) = rt::timeout(HELLO_MAX, hello).await.ok_or_else(late)??;
+        let late = || closed("timed out waiting for the node's hello message");
+        let (mut sender, receiver, hello) = rt::timeout(HELLO_TIMEOUT, hello).await.ok_or_else(late)??;
         let Some(FromNode::Hello { node: named, seen, version }) = hello else {
-            return Err(FrameError::Malformed("the first word of a node must be hello".into()).into());
+            return Err(FrameError::Malformed("a node's first message must be hello".into()).into());
         };
         if named != node {
             return Err(LinkError::ForeignCluster(format!(
-                "its certificate is of node {node}, it calls itself {named}"
+                "its certificate is for node {node}, but it claims to be {named}"
             )));
         }
-        if self.member.leading().is_none() || self.table.is_shut() || self.table.count() >= SESSIONS_MAX {
+        if self.member.leading().is_none() || self.table.is_suspended() || self.table.count() >= SESSIONS_MAX {
             sender.json(&ToNode::Elsewhere { leader: self.leader_address() }).await?;
             sender.finish().await?;
-            // The node goes by itself once it has read that.
-            let end = rt::timeout(HELLO_MAX, session.closed()).await;
-            return Ok(end.unwrap_or_else(|| closed("another member leads")));
+            // The node disconnects when it has read the redirect.
+            let end = rt::timeout(HELLO_TIMEOUT, session.closed()).await;
+            return Ok(
+                end.unwrap_or_else(|| closed("this member does not accept node sessions; connect to the leader"))
+            );
         }
-        let turn = self.table.enter(node, session.clone(), version.clone(), Millis(rt::wall()));
-        tracing::info!(node, remote = session.remote(), seen, version, "node session");
-        let (outbox, mail) = mpsc::channel(NODE_QUEUE_MAX);
+        let generation = self.table.insert(node, session.clone(), version.clone(), Millis(rt::wall()));
+        tracing::info!(node, remote = session.remote(), seen, version, "node session started");
+        let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
         let (reports, work) = mpsc::channel(NODE_QUEUE_MAX);
-        let author = Author::new(self.member.clone(), self.signer.clone(), session, node, version);
+        let author = ReportWriter::new(self.member.clone(), self.signer.clone(), session, node, version);
         if let Some(authority) = self.authority.clone() {
             let (session, node, member) = (session.clone(), node.to_owned(), self.member.clone());
-            // It ends with the session.
+            // The task ends with the session.
             rt::spawn("node certificate", certificate::serve(session, node, member, authority));
         }
         let feeding = std::pin::pin!(self.feed(node, Revision(seen), outbox.clone()));
-        let hearing = std::pin::pin!(hear(receiver, reports, outbox.clone()));
+        let receiving = std::pin::pin!(receive(receiver, reports, outbox.clone()));
         let writing = std::pin::pin!(author.write_reports(work, outbox));
-        let sending = std::pin::pin!(send(sender, mail));
+        let sending = std::pin::pin!(send(sender, queue));
         let closing = std::pin::pin!(session.closed());
         // Whichever ends first ends the session.
-        let talk = select(select(feeding, hearing), select(writing, sending));
-        let why = select(talk, closing).await;
-        self.table.leave(node, turn, rt::now());
+        let tasks = select(select(feeding, receiving), select(writing, sending));
+        let error = select(tasks, closing).await;
+        self.table.remove(node, generation, rt::now());
         use futures::future::Either::{Left, Right};
-        Ok(match why {
-            Right((why, _)) => why,
-            Left((Left((Left((why, _)) | Right((why, _)), _)), _)) => why,
-            Left((Right((Left((why, _)), _)), _)) => why,
-            Left((Right((Right((why, _)), _)), _)) => why,
+        Ok(match error {
+            Right((error, _)) => error,
+            Left((Left((Left((error, _)) | Right((error, _)), _)), _)) => error,
+            Left((Right((Left((error, _)), _)), _)) => error,
+            Left((Right((Right((error, _)), _)), _)) => error,
         })
     }
 
@@ -165,27 +167,28 @@ impl Nodes {
         Some(standing.info.link)
     }
 
-    /// Tells the node what concerns it, from `seen` on; gives why it cannot go on. A node that falls behind what is in memory is told
-    /// everything in the same session: one that lost its session would look for a member elsewhere first, and be silent meanwhile.
+    /// Sends the node's updates after revision `seen`, until the session fails. A node that falls behind the history in
+    /// memory gets a full resync in the same session: if it were disconnected, it would try other members first and
+    /// appear dead meanwhile.
     async fn feed(&self, node: &str, seen: Revision, outbox: mpsc::Sender<Bytes>) -> LinkError {
         let mut seen = seen;
         loop {
-            match self.feed_on(node, seen, &outbox).await {
+            match self.feed_from(node, seen, &outbox).await {
                 Ok(never) => match never {},
-                Err(Stopped::Behind) => seen = Revision(0),
-                Err(Stopped::Lost(why)) => return why,
+                Err(FeedError::Behind) => seen = Revision(0),
+                Err(FeedError::Lost(error)) => return error,
             }
         }
     }
 
-    async fn feed_on(
+    async fn feed_from(
         &self,
         node: &str,
         seen: Revision,
         outbox: &mpsc::Sender<Bytes>,
-    ) -> Result<std::convert::Infallible, Stopped> {
-        let view = self.member.linearizable().await.map_err(|why| LinkError::Closed(why.0))?;
-        // What is no longer in memory is not read from the log for it: all that concerns a node is soon told.
+    ) -> Result<std::convert::Infallible, FeedError> {
+        let view = self.member.linearizable().await.map_err(|error| LinkError::Closed(error.0))?;
+        // A full resync is cheap, so history that has left memory is not read from the log.
         let known = (seen > Revision(0) && seen <= view.revision()).then(|| self.watch(node, seen).ok()).flatten();
         let known = known.filter(|known| known.in_memory() || injected(Bug::FeedsWithoutEnd));
         let full = known.is_none();
@@ -195,25 +198,25 @@ impl Nodes {
         };
         let since = if full { BTreeSet::new() } else { watches.until(view.revision()).await? };
         let welcome = ToNode::Welcome { member: self.name.to_string(), full, cluster_domain: CLUSTER_DOMAIN.into() };
-        tell(outbox, json(&welcome)?).await?;
+        enqueue(outbox, json(&welcome)?).await?;
         let mut feed = Feed::new(node, &self.routes);
-        // The newest view holds at least what the watches have told.
+        // The newest view includes everything that the watches have delivered.
         let view = self.member.view();
-        let said = if full { feed.full(&view) } else { feed.resume(&view, since) };
-        say(outbox, said).await?;
+        let updates = if full { feed.full(&view) } else { feed.resume(&view, since) };
+        enqueue_updates(outbox, updates).await?;
         let (mut through, mut sent_at) = (watches.through(), rt::now());
-        tell(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
+        enqueue(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
         loop {
             let keys = match rt::timeout(THROUGH_EVERY, watches.next()).await {
                 Some(keys) => keys?,
                 None => BTreeSet::new(),
             };
-            let said = feed.changed(&self.member.view(), keys);
-            let news = !said.is_empty();
-            say(outbox, said).await?;
-            if news || (watches.through() > through && rt::now().since(sent_at) >= THROUGH_PAUSE_MIN) {
+            let updates = feed.changed(&self.member.view(), keys);
+            let has_updates = !updates.is_empty();
+            enqueue_updates(outbox, updates).await?;
+            if has_updates || (watches.through() > through && rt::now().since(sent_at) >= THROUGH_PAUSE_MIN) {
                 (through, sent_at) = (watches.through(), rt::now());
-                tell(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
+                enqueue(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
             }
         }
     }
@@ -221,32 +224,32 @@ impl Nodes {
     fn watch(&self, node: &str, from: Revision) -> Result<Watches, RevisionTooOld> {
         let of = |resource: &str| WatchFilter { resource: Some(resource.into()), ..WatchFilter::default() };
         let mine = WatchFilter { field: Some(("spec.nodeName".into(), node.into())), ..of(PODS) };
-        let rest = SHARED.iter().chain(&NAMED).map(|resource| of(resource));
+        let rest = SHARED.iter().chain(&REFERENCED).map(|resource| of(resource));
         let interests = [mine, of(NODES)].into_iter().chain(rest);
         Ok(Watches { list: interests.map(|interest| self.member.watch(interest, from)).collect::<Result<_, _>>()? })
     }
 }
 
 /// Why a feed ends.
-enum Stopped {
-    /// What is to be told next is no longer in memory.
+enum FeedError {
+    /// The next events are no longer in memory.
     Behind,
     Lost(LinkError),
 }
 
-impl From<RevisionTooOld> for Stopped {
+impl From<RevisionTooOld> for FeedError {
     fn from(_: RevisionTooOld) -> Self {
         Self::Behind
     }
 }
 
-impl From<LinkError> for Stopped {
-    fn from(why: LinkError) -> Self {
-        Self::Lost(why)
+impl From<LinkError> for FeedError {
+    fn from(error: LinkError) -> Self {
+        Self::Lost(error)
     }
 }
 
-/// All that one node's feed watches.
+/// The watches of one node's feed.
 struct Watches {
     list: Vec<Watch>,
 }
@@ -272,7 +275,7 @@ impl Watches {
     ) -> Result<BTreeSet<Key>, RevisionTooOld> {
         let mut keys = BTreeSet::new();
         loop {
-            // One turn over all watches: each gives what it has and remembers whom to wake.
+            // Poll each watch once, to collect its events or register the waker.
             let some = std::future::poll_fn(|context| {
                 let mut some = false;
                 for watch in &mut self.list {
@@ -283,7 +286,7 @@ impl Watches {
                             keys.extend(batch.events.iter().map(|event| event.object.key.clone()));
                             some = true;
                         }
-                        // It has fallen behind what is in memory, and would begin to read the log anew at each turn.
+                        // The watch fell behind the history in memory, and would restart its log read on each poll.
                         Poll::Pending if !watch.in_memory() && !injected(Bug::FeedsWithoutEnd) => {
                             return Poll::Ready(Err(RevisionTooOld { oldest: watch.cursor() }));
                         }
@@ -300,38 +303,38 @@ impl Watches {
         }
     }
 
-    /// Everything up to here has been seen.
+    /// The revision that all watches have reached.
     fn through(&self) -> Revision {
         self.list.iter().map(Watch::cursor).min().unwrap_or_default()
     }
 }
 
-fn json(word: &ToNode) -> Result<Bytes, LinkError> {
-    let text = serde_json::to_vec(word).map_err(|why| FrameError::Malformed(why.to_string()))?;
+fn json(message: &ToNode) -> Result<Bytes, LinkError> {
+    let text = serde_json::to_vec(message).map_err(|error| FrameError::Malformed(error.to_string()))?;
     Ok(text.into())
 }
 
-async fn tell(outbox: &mpsc::Sender<Bytes>, frame: Bytes) -> Result<(), LinkError> {
-    outbox.send(frame).await.map_err(|_| LinkError::Closed("the node is gone".into()))
+async fn enqueue(outbox: &mpsc::Sender<Bytes>, frame: Bytes) -> Result<(), LinkError> {
+    outbox.send(frame).await.map_err(|_| LinkError::Closed("the node has disconnected".into()))
 }
 
-async fn say(outbox: &mpsc::Sender<Bytes>, said: Vec<NodeUpdate>) -> Result<(), LinkError> {
-    for one in said {
+async fn enqueue_updates(outbox: &mpsc::Sender<Bytes>, updates: Vec<NodeUpdate>) -> Result<(), LinkError> {
+    for one in updates {
         let frame = match one {
             NodeUpdate::Set(object) => set(&object.key.resource, &object.bytes),
             NodeUpdate::Route(route) => set(ROUTES, &route),
-            NodeUpdate::Gone(key) => json(&ToNode::Gone {
+            NodeUpdate::Delete(key) => json(&ToNode::Gone {
                 resource: key.resource.to_string(),
                 namespace: key.namespace.to_string(),
                 name: key.name.to_string(),
             })?,
         };
-        tell(outbox, frame).await?;
+        enqueue(outbox, frame).await?;
     }
     Ok(())
 }
 
-/// `ToNode::Set` around the object's own bytes, which are not parsed again for it. A resource's name needs no escapes.
+/// Encodes `ToNode::Set` around the object's bytes without parsing them. Resource names need no escaping.
 fn set(resource: &str, object: &[u8]) -> Bytes {
     let mut frame = Vec::with_capacity(object.len() + resource.len() + 40);
     frame.extend_from_slice(b"{\"set\":{\"resource\":\"");
@@ -342,13 +345,13 @@ fn set(resource: &str, object: &[u8]) -> Bytes {
     frame.into()
 }
 
-async fn send(mut sender: Sender, mut mail: mpsc::Receiver<Bytes>) -> LinkError {
-    while let Some(frame) = mail.recv().await {
-        if let Err(why) = send_batch(&mut sender, frame, &mut mail).await {
-            return why;
+async fn send(mut sender: Sender, mut queue: mpsc::Receiver<Bytes>) -> LinkError {
+    while let Some(frame) = queue.recv().await {
+        if let Err(error) = send_batch(&mut sender, frame, &mut queue).await {
+            return error;
         }
     }
-    LinkError::Closed("there is nothing more to say".into())
+    LinkError::Closed("the send queue is closed".into())
 }
 
 /// Sends `first` and the frames that are queued behind it in one write. A node that joins gets a small frame for each other node.
@@ -363,24 +366,24 @@ async fn send_batch(sender: &mut Sender, first: Bytes, queue: &mut mpsc::Receive
     sender.send_frames(&batch).await
 }
 
-/// Reads what the node says: pings are answered at once, reports wait their turn.
-async fn hear(mut receiver: Receiver, reports: mpsc::Sender<FromNode>, outbox: mpsc::Sender<Bytes>) -> LinkError {
+/// Reads the node's messages: answers pings at once and queues reports.
+async fn receive(mut receiver: Receiver, reports: mpsc::Sender<FromNode>, outbox: mpsc::Sender<Bytes>) -> LinkError {
     loop {
-        let word = match receiver.json::<FromNode>().await {
-            Ok(Some(word)) => word,
-            Ok(None) => return LinkError::Closed("the node has said its last".into()),
-            Err(why) => return why,
+        let message = match receiver.json::<FromNode>().await {
+            Ok(Some(message)) => message,
+            Ok(None) => return LinkError::Closed("the node closed its stream".into()),
+            Err(error) => return error,
         };
-        let told = match word {
+        let handled = match message {
             FromNode::Ping { sent } => match json(&ToNode::Pong { sent }) {
-                Ok(pong) => tell(&outbox, pong).await,
-                Err(why) => Err(why),
+                Ok(pong) => enqueue(&outbox, pong).await,
+                Err(error) => Err(error),
             },
-            FromNode::Hello { .. } => Err(FrameError::Malformed("a second hello".into()).into()),
-            report => reports.send(report).await.map_err(|_| LinkError::Closed("the session ends".into())),
+            FromNode::Hello { .. } => Err(FrameError::Malformed("duplicate hello message".into()).into()),
+            report => reports.send(report).await.map_err(|_| LinkError::Closed("the session is closing".into())),
         };
-        if let Err(why) = told {
-            return why;
+        if let Err(error) = handled {
+            return error;
         }
     }
 }

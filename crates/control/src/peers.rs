@@ -1,6 +1,6 @@
-//! The way to the other members: one session each, made when first needed and again when it broke. Consensus calls over it
-//! (the adapter of its port `Transport`), and so does whatever one member asks of another. It knows addresses, no roles.
-use crate::limits::{ASK_MAX, RECONNECT_PAUSE};
+//! Sessions to the other members, one for each address, opened on demand and reopened after a failure. They carry Raft
+//! messages (`Transport`) and `MemberRequest`s.
+use crate::limits::{RECONNECT_PAUSE, REQUEST_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use bytes::Bytes;
 use consensus::{MemberInfo, Transport, TransportError};
@@ -14,25 +14,25 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// The first frame of a stream between members: this byte, the caller's id and the id of who is called (u64, big endian) for
-/// consensus, else JSON of `AskMember`. Ids, for an address may be another member's by now.
+/// Starts the first frame of a Raft stream, followed by the sender's and the receiver's ID (u64, big endian), because
+/// an address may have been reused by another member. Other streams start with a `MemberRequest` as JSON.
 pub(crate) const CONSENSUS: u8 = 0;
 
-/// Cloning it clones the handle.
+/// The pool of sessions. Clones share their state.
 #[derive(Clone)]
 pub struct Peers {
-    shared: Arc<Shared>,
+    shared: Arc<SessionPool>,
 }
 
-struct Shared {
+struct SessionPool {
     sessions: Arc<dyn Sessions>,
     /// This member's id.
     id: u64,
-    slots: Mutex<BTreeMap<String, Slot>>,
+    slots: Mutex<BTreeMap<String, ConnectionState>>,
     changed: Notify,
 }
 
-enum Slot {
+enum ConnectionState {
     Connecting,
     Open(Session),
     Failed(rt::Instant, LinkError),
@@ -41,26 +41,26 @@ enum Slot {
 impl Peers {
     #[must_use]
     pub fn new(sessions: Arc<dyn Sessions>, id: u64) -> Self {
-        Self { shared: Arc::new(Shared { sessions, id, slots: Mutex::default(), changed: Notify::new() }) }
+        Self { shared: Arc::new(SessionPool { sessions, id, slots: Mutex::default(), changed: Notify::new() }) }
     }
 
-    /// The session with the member at `address`. Connecting goes on if the caller gives up waiting.
+    /// The session with the member at `address`. Connecting continues if the caller is cancelled.
     ///
     /// # Errors
-    /// If nobody answers there, or did not a moment ago.
+    /// If connecting fails, or failed within `RECONNECT_PAUSE`.
     pub async fn session(&self, address: &str) -> Result<Session, LinkError> {
         loop {
             let mut changed = std::pin::pin!(self.shared.changed.notified());
-            // Registered before looking, so that no change falls between.
+            // Register before the check, so that no notification is missed.
             changed.as_mut().enable();
-            if let Some(found) = self.shared.look(address) {
+            if let Some(found) = self.shared.get_or_connect(address) {
                 return found;
             }
             changed.await;
         }
     }
 
-    /// A stream to the member at `address`, after its first frame.
+    /// Opens a stream to the member at `address` and sends its first frame.
     async fn stream(&self, address: &str, first: &[u8]) -> Result<(Sender, Receiver), LinkError> {
         let (mut sender, receiver) = self.session(address).await?.open().await?;
         sender.frame(first).await?;
@@ -74,15 +74,18 @@ impl Peers {
     pub async fn ask(
         &self,
         address: &str,
-        question: &MemberRequest,
+        request: &MemberRequest,
         limit: std::time::Duration,
     ) -> Result<MemberResponse, LinkError> {
         let asking = async {
-            let (mut sender, mut receiver) = self.open(address, question).await?;
+            let (mut sender, mut receiver) = self.open(address, request).await?;
             sender.finish().await?;
-            receiver.json().await?.ok_or_else(|| LinkError::Closed("the member gave no answer".into()))
+            receiver
+                .json()
+                .await?
+                .ok_or_else(|| LinkError::Closed("the member closed the stream without a response".into()))
         };
-        let late = || LinkError::Unreachable { address: address.into(), why: "no answer in time".into() };
+        let late = || LinkError::Unreachable { address: address.into(), why: "the request timed out".into() };
         rt::timeout(limit, asking).await.ok_or_else(late)?
     }
 
@@ -92,55 +95,57 @@ impl Peers {
     /// If it cannot be reached.
     pub async fn open(&self, address: &str, head: &MemberRequest) -> Result<(Sender, Receiver), LinkError> {
         let text = serde_json::to_vec(head).map_err(|why| link::frame::FrameError::Malformed(why.to_string()))?;
-        let late = || LinkError::Unreachable { address: address.into(), why: "no stream in time".into() };
-        rt::timeout(ASK_MAX, self.stream(address, &text)).await.ok_or_else(late)?
+        let late = || LinkError::Unreachable { address: address.into(), why: "opening a stream timed out".into() };
+        rt::timeout(REQUEST_TIMEOUT, self.stream(address, &text)).await.ok_or_else(late)?
     }
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Slot>> {
+impl SessionPool {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ConnectionState>> {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is known of the address; `None` while a connection is being made.
-    fn look(self: &Arc<Self>, address: &str) -> Option<Result<Session, LinkError>> {
+    /// Returns the session or a recent error. Otherwise starts connecting if necessary, and returns `None`.
+    fn get_or_connect(self: &Arc<Self>, address: &str) -> Option<Result<Session, LinkError>> {
         let mut slots = self.lock();
         match slots.get(address) {
-            Some(Slot::Open(session)) => return Some(Ok(session.clone())),
-            Some(Slot::Connecting) => return None,
-            Some(Slot::Failed(at, why)) if rt::now().since(*at) < RECONNECT_PAUSE => return Some(Err(why.clone())),
-            Some(Slot::Failed(..)) | None => {}
+            Some(ConnectionState::Open(session)) => return Some(Ok(session.clone())),
+            Some(ConnectionState::Connecting) => return None,
+            Some(ConnectionState::Failed(at, error)) if rt::now().since(*at) < RECONNECT_PAUSE => {
+                return Some(Err(error.clone()));
+            }
+            Some(ConnectionState::Failed(..)) | None => {}
         }
-        slots.insert(address.to_owned(), Slot::Connecting);
+        slots.insert(address.to_owned(), ConnectionState::Connecting);
         drop(slots);
-        rt::spawn("connect", self.clone().keep(address.to_owned()));
+        rt::spawn("connect", self.clone().maintain(address.to_owned()));
         None
     }
 
-    fn set(&self, address: &str, slot: Slot) {
+    fn set(&self, address: &str, slot: ConnectionState) {
         self.lock().insert(address.to_owned(), slot);
         self.changed.notify_waiters();
     }
 
-    /// Connects, and notes when the session ends.
-    async fn keep(self: Arc<Self>, address: String) {
-        let why = match self.sessions.connect(&address).await {
-            Err(why) => why,
+    /// Connects, and removes the session from the pool when it ends.
+    async fn maintain(self: Arc<Self>, address: String) {
+        let error = match self.sessions.connect(&address).await {
+            Err(error) => error,
             Ok(session) if !matches!(session.peer(), Peer::Member(_)) => {
                 session.close("not a member");
-                LinkError::ForeignCluster("who answers is not a member".into())
+                LinkError::ForeignCluster("the peer's certificate is not a member's".into())
             }
             Ok(session) => {
                 tracing::debug!(%address, peer = %session.peer(), "connected");
-                self.set(&address, Slot::Open(session.clone()));
-                let why = session.closed().await;
-                tracing::debug!(%address, %why, "disconnected");
-                // Ended, not unreachable: the next caller may try at once.
+                self.set(&address, ConnectionState::Open(session.clone()));
+                let error = session.closed().await;
+                tracing::debug!(%address, %error, "disconnected");
+                // The member was reachable, so the next caller may reconnect at once.
                 self.lock().remove(&address);
                 return;
             }
         };
-        self.set(&address, Slot::Failed(rt::now(), why));
+        self.set(&address, ConnectionState::Failed(rt::now(), error));
     }
 }
 
@@ -151,13 +156,13 @@ impl Transport for Peers {
             let mut first = [CONSENSUS; 17];
             first[1..9].copy_from_slice(&peers.shared.id.to_be_bytes());
             first[9..].copy_from_slice(&to.to_be_bytes());
-            let unreachable = |why: LinkError| TransportError::Unreachable(why.to_string());
-            let broken = |why: LinkError| TransportError::Broken(why.to_string());
+            let unreachable = |error: LinkError| TransportError::Unreachable(error.to_string());
+            let broken = |error: LinkError| TransportError::Broken(error.to_string());
             let (mut sender, mut receiver) = peers.stream(&address, &first).await.map_err(unreachable)?;
             sender.frame(&request).await.map_err(broken)?;
             sender.finish().await.map_err(broken)?;
             let answer = receiver.frame().await.map_err(broken)?;
-            answer.ok_or_else(|| TransportError::Broken("the member gave no answer".into()))
+            answer.ok_or_else(|| TransportError::Broken("the member closed the stream without a response".into()))
         }
         .boxed()
     }

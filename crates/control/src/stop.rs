@@ -1,16 +1,16 @@
-//! A graceful stop: told once, seen by every task that asks.
+//! The shutdown signal for a member's tasks.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-/// Cloning it clones the handle.
+/// Clones share the signal.
 #[derive(Clone, Debug, Default)]
 pub struct Stop {
     shared: Arc<(AtomicBool, Notify)>,
 }
 
 impl Stop {
-    /// Tells everybody.
+    /// Signals all tasks.
     pub fn stop(&self) {
         self.shared.0.store(true, Ordering::SeqCst);
         self.shared.1.notify_waiters();
@@ -21,13 +21,13 @@ impl Stop {
         self.shared.0.load(Ordering::SeqCst)
     }
 
-    /// Waits until it is told.
+    /// Waits for the signal.
     pub async fn stopped(&self) {
-        let mut told = std::pin::pin!(self.shared.1.notified());
-        // Registered before looking, so that no call falls between.
-        told.as_mut().enable();
+        let mut notified = std::pin::pin!(self.shared.1.notified());
+        // Register before the check, so that no notification is missed.
+        notified.as_mut().enable();
         if !self.stopping() {
-            told.await;
+            notified.await;
         }
     }
 

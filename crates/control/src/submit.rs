@@ -1,16 +1,16 @@
-//! Submits what the member itself or a node writes, as opposed to what a decider decided.
+//! Submits writes of the member itself and of nodes. Controllers submit through `controller_manager`.
 use api::command::{Command, CommandId, Outcome, Write};
 use api::revision::Revision;
 use consensus::{Member, SubmitError};
 
-/// Who changes something, and with which program: what an entry of the log says of its author.
+/// The user and the program that the log records for a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Actor<'a> {
     pub(crate) actor: &'a str,
     pub(crate) agent: &'a str,
 }
 
-/// Puts into the log what somebody is about to do to the members: what follows is Raft's own entry, which names nobody.
+/// Records who requested a membership change, because Raft's own entry has no actor.
 ///
 /// # Errors
 /// As `Member::submit`.
@@ -31,7 +31,7 @@ pub(crate) async fn submit(
     command(member, by, read, "", writes).await
 }
 
-/// The same, with a note that says why.
+/// Submits writes with a note for the log.
 ///
 /// # Errors
 /// As `Member::submit`.

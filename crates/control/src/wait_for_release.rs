@@ -1,20 +1,21 @@
-//! What a member needs for itself alone, a port or a directory, and who may hold it still: the process before it, which was killed and
-//! whose end the kernel has not finished (its memory goes first, its sockets and locks after). It waits that long and takes nothing by
-//! force.
-use crate::limits::{HELD_MAX, HELD_POLL};
+//! Waits for a port or directory lock that the member's previous process still holds. After a kill, the kernel frees
+//! the memory first, and sockets and locks only afterwards.
+use crate::limits::{RELEASE_POLL, RELEASE_WAIT_MAX};
 
-/// Takes it, as soon as nobody holds it.
+/// Retries while the error means that the resource is in use.
 ///
 /// # Errors
-/// As `take` fails; if somebody holds it, once that has lasted for `HELD_MAX`.
+/// Any other error at once, and the in-use error after `RELEASE_WAIT_MAX`.
 pub(crate) async fn retry_while_in_use<T, E>(
-    held: impl Fn(&E) -> bool,
+    in_use: impl Fn(&E) -> bool,
     take: impl Fn() -> Result<T, E>,
 ) -> Result<T, E> {
     let started = rt::now();
     loop {
         match take() {
-            Err(why) if held(&why) && rt::now().since(started) < HELD_MAX => rt::sleep(HELD_POLL).await,
+            Err(error) if in_use(&error) && rt::now().since(started) < RELEASE_WAIT_MAX => {
+                rt::sleep(RELEASE_POLL).await
+            }
             taken => return taken,
         }
     }
@@ -29,18 +30,18 @@ mod tests {
     async fn what_is_given_back_in_time_is_had() {
         let first = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let address = first.local_addr().expect("its address");
-        let taken = |why: &std::io::Error| why.kind() == std::io::ErrorKind::AddrInUse;
+        let taken = |error: &std::io::Error| error.kind() == std::io::ErrorKind::AddrInUse;
         let bind = || UdpSocket::bind(address);
         let given_back = async {
-            rt::sleep(HELD_POLL * 3).await;
+            rt::sleep(RELEASE_POLL * 3).await;
             drop(first);
         };
         let (second, ()) = futures::future::join(retry_while_in_use(taken, bind), given_back).await;
         let second = second.expect("it was waited for");
         let third = retry_while_in_use(taken, bind).await;
-        assert!(third.is_err_and(|why| taken(&why)), "nobody gives it back");
+        assert!(third.is_err_and(|error| taken(&error)), "nobody gives it back");
         drop(second);
         let unasked = retry_while_in_use(taken, || Err::<(), _>(std::io::Error::other("another reason"))).await;
-        assert!(unasked.is_err_and(|why| !taken(&why)));
+        assert!(unasked.is_err_and(|error| !taken(&error)));
     }
 }

@@ -1,19 +1,19 @@
-//! A member on what it is given (identity, log, disk, sessions): consensus, door, API, deciders, nodes, wired to each other. A process
-//! and a simulation both come through here, so that what is simulated is what runs. It opens nothing and holds no rule.
+//! Assembles a member from identity, log, disk and sessions: consensus, link server, API server, controllers and node
+//! sessions. Production and simulation both use this code. It opens no files or sockets.
+use crate::authentication;
 use crate::bootstrap::ClusterBootstrap;
 use crate::controller_manager;
 use crate::controller_manager::reconciler::Reconciler;
-use crate::csr_signer::Certificates;
+use crate::csr_signer::CsrSigner;
 use crate::directory::MemberIdentity;
 use crate::error::ControlError;
-use crate::limits::{ENTER_MAX, ENTER_PAUSE};
+use crate::limits::{JOIN_TIMEOUT, SETUP_RETRY_PAUSE};
 use crate::link_server::LinkServer;
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
 use crate::operator::Operator;
 use crate::peers::Peers;
 use crate::stop::Stop;
-use crate::trust;
 use apiserver::audit::sink::AuditConfig;
 use apiserver::authentication::authenticator::Authenticator;
 use apiserver::server::ApiServer;
@@ -27,11 +27,11 @@ use std::sync::Arc;
 use store::disk::Disk;
 use store::log::Log;
 
-/// What a member is made of.
+/// The inputs of `wire`.
 pub struct MemberParts {
     pub info: MemberInfo,
     pub identity: MemberIdentity,
-    /// `None`: the cluster hands it over when it takes the member in.
+    /// `None` for a new member, which receives the CA when it has joined.
     pub authority: Option<Arc<Authority>>,
     pub log: Log,
     pub disk: Arc<dyn Disk>,
@@ -39,13 +39,13 @@ pub struct MemberParts {
     pub checkpoints: Option<Arc<dyn CheckpointStore>>,
     pub sessions: Arc<dyn Sessions>,
     pub tuning: Tuning,
-    /// `None`: no audit stream.
+    /// `None` disables the audit log.
     pub audit: Option<AuditConfig>,
-    /// Who else knows tokens.
+    /// Additional token authenticators.
     pub others: Vec<Arc<dyn Authenticator>>,
 }
 
-/// A member that has its place in the cluster. Its API answers whoever is led to it.
+/// A member that has joined the cluster. The caller attaches a listener to its API server.
 pub struct WiredMember {
     pub member: Member,
     pub api: ApiServer,
@@ -55,42 +55,42 @@ pub struct WiredMember {
     pub tasks: Vec<rt::JoinHandle<()>>,
 }
 
-/// Wires a member and waits until the cluster has taken it in.
+/// Assembles a member and waits until it has joined the cluster.
 ///
 /// # Errors
-/// If its log is of no use, or the cluster does not take it.
+/// If its log is unusable or the join fails.
 pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
         let MemberParts { info, identity, authority, log, disk, checkpoints, sessions, tuning, audit, others } = given;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
         let member = Member::start(Options { info: info.clone(), log, disk, checkpoints, transport, tuning }).await?;
-        whereabouts(&member, &info)?;
+        check_link_address(&member, &info)?;
         let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()));
-        let door = LinkServer::new(member.clone(), &identity.cluster);
+        let link_server = LinkServer::new(member.clone(), &identity.cluster);
         let open = |authority: &Arc<Authority>| {
-            let nodes = nodes.clone().signing(trust::signer(authority), authority.clone());
-            door.open(nodes.clone(), authority.clone());
+            let nodes = nodes.clone().signing(authentication::signer(authority), authority.clone());
+            link_server.open(nodes.clone(), authority.clone());
             nodes
         };
         if let Some(authority) = &authority {
             open(authority);
         }
         let stop = Stop::default();
-        let tasks = vec![rt::spawn("door", door.clone().run(sessions, stop.clone()))];
+        let tasks = vec![rt::spawn("link server", link_server.clone().run(sessions, stop.clone()))];
         let authority = match authority {
             Some(authority) if identity.founder => {
-                member.bootstrap().await.map_err(|why| ControlError::Log(why.to_string()))?;
+                member.bootstrap().await.map_err(|error| ControlError::Log(error.to_string()))?;
                 authority
             }
-            authority => enter(&member, &peers, &identity, &info, authority).await?,
+            authority => join_cluster(&member, &peers, &identity, &info, authority).await?,
         };
         let nodes = open(&authority);
-        let operator = Operator { door, peers };
-        let (ways, operations) = (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
-        let authentication = trust::of(&authority, others);
+        let operator = Operator { link_server, peers };
+        let (node_streams, operations) = (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
+        let authentication = authentication::of(&authority, others);
         let parts = ServerConfig {
-            nodes: ways,
+            nodes: node_streams,
             operator: operations,
             audit,
             authentication,
@@ -101,16 +101,17 @@ pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
 }
 
 impl WiredMember {
-    /// Begins what a member does by itself: deciding, serving nodes, writing what every cluster has. `api`: where its API is served.
+    /// Starts the background tasks: node liveness, controllers, CSR signing and bootstrap. `api` is the API server's
+    /// bound address.
     pub fn begin(&mut self, api: SocketAddr) {
-        let (member, stop, door) = (&self.member, &self.stop, &self.operator.door);
-        if let Ok(opened) = door.opened() {
-            self.tasks.push(rt::spawn("nodes", opened.nodes.clone().run(stop.clone())));
+        let (member, stop, link_server) = (&self.member, &self.stop, &self.operator.link_server);
+        if let Ok(node_services) = link_server.node_services() {
+            self.tasks.push(rt::spawn("nodes", node_services.nodes.clone().run(stop.clone())));
         }
         self.tasks
             .push(rt::spawn("decide", controller_manager::run(member.clone(), Reconciler::builtin(), stop.clone())));
         let certificates =
-            Certificates { member: member.clone(), api: self.api.clone(), authority: self.authority.clone() };
+            CsrSigner { member: member.clone(), api: self.api.clone(), authority: self.authority.clone() };
         self.tasks.push(rt::spawn("certificates", certificates.run(stop.clone())));
         let authority_pem = self.authority.certificate_pem().to_owned();
         let founding =
@@ -119,20 +120,20 @@ impl WiredMember {
     }
 }
 
-/// The others look for a member where the log says that it is.
-fn whereabouts(member: &Member, info: &MemberInfo) -> Result<(), ControlError> {
-    let standings = member.members();
-    let known = standings.iter().map(|standing| &standing.info).find(|known| known.id == info.id);
+/// Checks that the link address matches the membership, which the other members use to connect.
+fn check_link_address(member: &Member, info: &MemberInfo) -> Result<(), ControlError> {
+    let membership = member.members();
+    let known = membership.iter().map(|entry| &entry.info).find(|known| known.id == info.id);
     match known {
-        Some(known) if standings.len() > 1 && known.link != info.link => {
+        Some(known) if membership.len() > 1 && known.link != info.link => {
             Err(ControlError::Moved { known: known.link.clone(), given: info.link.clone() })
         }
         _ => Ok(()),
     }
 }
 
-/// Asks the cluster to take this member in, unless it already has a vote. A new one gets the authority with that.
-async fn enter(
+/// Asks the cluster to add this member, unless it is a voter already. A new member receives the CA in the response.
+async fn join_cluster(
     member: &Member,
     peers: &Peers,
     identity: &MemberIdentity,
@@ -140,28 +141,28 @@ async fn enter(
     authority: Option<Arc<Authority>>,
 ) -> Result<Arc<Authority>, ControlError> {
     if let Some(authority) = &authority
-        && member.members().iter().any(|standing| standing.info == *info && standing.voter)
+        && member.members().iter().any(|entry| entry.info == *info && entry.voter)
     {
         return Ok(authority.clone());
     }
     let MemberInfo { id, name, link, api } = info.clone();
-    let question = MemberRequest::Enter { id, name, link, api, replaces: identity.replaces };
+    let request = MemberRequest::Join { id, name, link, api, replaces: identity.replaces };
     let began = rt::now();
     let mut last = "no other member's address is known".to_owned();
-    while rt::now().since(began) < ENTER_MAX {
+    while rt::now().since(began) < JOIN_TIMEOUT {
         for address in identity.members.iter().filter(|address| **address != info.link) {
-            match peers.ask(address, &question, ENTER_MAX).await {
-                Ok(MemberResponse::Taken { authority: certificate, authority_key }) => {
+            match peers.ask(address, &request, JOIN_TIMEOUT).await {
+                Ok(MemberResponse::Joined { authority: certificate, authority_key }) => {
                     let given = || Authority::open(&certificate, &authority_key).map(Arc::new);
                     return Ok(authority.map_or_else(given, Ok)?);
                 }
-                Ok(MemberResponse::Refused { why }) => return Err(ControlError::NoPlace(why)),
-                Ok(MemberResponse::Later { why }) => last = why,
-                Ok(_) => last = format!("{address} gave another answer"),
+                Ok(MemberResponse::Refused { why }) => return Err(ControlError::JoinRefused(why)),
+                Ok(MemberResponse::Retry { why }) => last = why,
+                Ok(_) => last = format!("unexpected response type from {address}"),
                 Err(why) => last = why.to_string(),
             }
         }
-        rt::sleep(ENTER_PAUSE).await;
+        rt::sleep(SETUP_RETRY_PAUSE).await;
     }
-    Err(ControlError::NotTaken(last))
+    Err(ControlError::JoinFailed(last))
 }

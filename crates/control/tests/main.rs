@@ -1,4 +1,4 @@
-//! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+//! The crate's integration tests, in one executable so that they are linked only once.
 mod decide;
 mod nodes;
 mod quorum;

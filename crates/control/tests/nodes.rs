@@ -1,4 +1,5 @@
-//! A node's session with a member that stands alone, over memory: hello, feed, reports, streams, silence, and what bad nodes get.
+//! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness and misbehaving
+//! nodes.
 use api::command::{Change, Command, CommandId, Condition, Write};
 use api::object::key::Key as ObjectKey;
 use api::revision::{Millis, Revision};
@@ -49,7 +50,7 @@ fn settings(data: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "ns", "name": "settings"}, "data": {"a": data}})
 }
 
-/// The agent's end.
+/// The agent's side of a session.
 struct Agent {
     session: Session,
     sender: Sender,
@@ -67,7 +68,7 @@ impl Agent {
         Self { session, sender, receiver }
     }
 
-    async fn hear(&mut self) -> String {
+    async fn receive(&mut self) -> String {
         let word = rt::timeout(Duration::from_secs(5), self.receiver.json::<ToNode>()).await.expect("in time");
         match word.expect("reads").expect("a word") {
             ToNode::Welcome { full, .. } => format!("welcome full={full}"),
@@ -84,15 +85,15 @@ impl Agent {
         }
     }
 
-    async fn hear_all(&mut self, expected: &[&str]) {
+    async fn receive_all(&mut self, expected: &[&str]) {
         let mut heard = Vec::new();
         for _ in expected {
-            heard.push(self.hear().await);
+            heard.push(self.receive().await);
         }
         assert_eq!(heard, expected);
     }
 
-    async fn say(&mut self, word: FromNode) {
+    async fn send(&mut self, word: FromNode) {
         self.sender.json(&word).await.expect("sends");
     }
 
@@ -114,16 +115,16 @@ fn node_object(name: &str) -> Box<RawValue> {
 }
 
 #[tokio::test]
-async fn a_node_is_told_what_concerns_it_and_reports() {
+async fn a_node_receives_its_objects_and_reports_status() {
     let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     put(&member, "configmaps", settings("1")).await;
     let mine = put(&member, "pods", pod("mine", "n1")).await;
     put(&member, "pods", pod("theirs", "n2")).await;
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
-    agent.hear_all(&["welcome full=true", "set configmaps settings", "set pods mine", "through"]).await;
-    agent.say(FromNode::Register { object: node_object("n1") }).await;
-    agent.hear_all(&["set nodes n1", "through"]).await;
+    agent.receive_all(&["welcome full=true", "set configmaps settings", "set pods mine", "through"]).await;
+    agent.send(FromNode::Register { object: node_object("n1") }).await;
+    agent.receive_all(&["set nodes n1", "through"]).await;
     let live = member.view().get_key(&mine).expect("there").clone();
     let status = |id, uid: String| FromNode::Status {
         id,
@@ -133,28 +134,28 @@ async fn a_node_is_told_what_concerns_it_and_reports() {
         uid,
         status: raw(&json!({"phase": "Running"})),
     };
-    agent.say(status(7, live.uid.to_string())).await;
-    // The report's answer and the news of it race; both come.
-    let mut heard = vec![agent.hear().await, agent.hear().await, agent.hear().await];
+    agent.send(status(7, live.uid.to_string())).await;
+    // The acknowledgement and the update arrive in any order.
+    let mut heard = vec![agent.receive().await, agent.receive().await, agent.receive().await];
     heard.sort();
     assert_eq!(heard, ["reported 7 ", "set pods mine", "through"]);
     assert_eq!(member.view().get_key(&mine).expect("there").value()["status"]["phase"], "Running");
-    agent.say(status(8, "00000000-0000-0000-0000-000000000000".into())).await;
-    assert!(agent.hear().await.starts_with("reported 8 pods/ns/mine is another now"));
-    agent.say(FromNode::Ping { sent: 42 }).await;
-    agent.hear_all(&["pong 42"]).await;
+    agent.send(status(8, "00000000-0000-0000-0000-000000000000".into())).await;
+    assert!(agent.receive().await.starts_with("reported 8 pods/ns/mine was recreated"));
+    agent.send(FromNode::Ping { sent: 42 }).await;
+    agent.receive_all(&["pong 42"]).await;
     put(&member, "configmaps", settings("2")).await;
-    agent.hear_all(&["set configmaps settings", "through"]).await;
+    agent.receive_all(&["set configmaps settings", "through"]).await;
 }
 
-/// What the member says of the node's certificate.
+/// Sends a certificate request.
 async fn certificate(session: &Session, key: Option<&Key>) -> RenewalResponse {
     let asked = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };
     let answer = session.call(&serde_json::to_vec(&asked).expect("JSON")).await.expect("answers");
     serde_json::from_slice(&answer).expect("an answer")
 }
 
-/// Node and certificate belong together: who deletes the Node shuts its machine out, until that has a new token.
+/// Deleting a Node locks its machine out until it joins with a new token.
 #[tokio::test]
 async fn a_deleted_node_is_not_registered_again() {
     let (member, now) = (Member::standalone(), Millis(rt::wall()));
@@ -162,10 +163,10 @@ async fn a_deleted_node_is_not_registered_again() {
     let signer = Arc::new(Signer::from_seed(&authority.token_seed()));
     let nodes = Nodes::new(member.clone(), "m1", None).signing(signer, authority);
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
-    agent.hear_all(&["welcome full=true", "through"]).await;
+    agent.receive_all(&["welcome full=true", "through"]).await;
     assert_eq!(certificate(&agent.session, None).await, RenewalResponse::NotRegistered);
-    agent.say(FromNode::Register { object: node_object("n1") }).await;
-    agent.hear_all(&["set nodes n1", "through"]).await;
+    agent.send(FromNode::Register { object: node_object("n1") }).await;
+    agent.receive_all(&["set nodes n1", "through"]).await;
     assert_eq!(certificate(&agent.session, None).await, RenewalResponse::Current);
     let RenewalResponse::Renewed { certificate: pem } =
         certificate(&agent.session, Some(&Key::generate().expect("a key"))).await
@@ -179,13 +180,13 @@ async fn a_deleted_node_is_not_registered_again() {
     assert!(user.extra.contains_key(AGENT), "the API server knows it too");
     let node = ObjectKey::new("nodes", "", "n1");
     write(&member, Write { key: node.clone(), condition: Condition::Exists, change: Change::Delete }).await;
-    agent.hear_all(&["gone nodes n1", "through"]).await;
-    agent.say(FromNode::Register { object: node_object("n1") }).await;
-    agent.say(FromNode::Ping { sent: 1 }).await;
-    agent.hear_all(&["pong 1"]).await;
+    agent.receive_all(&["gone nodes n1", "through"]).await;
+    agent.send(FromNode::Register { object: node_object("n1") }).await;
+    agent.send(FromNode::Ping { sent: 1 }).await;
+    agent.receive_all(&["pong 1"]).await;
     rt::sleep(Duration::from_millis(100)).await;
     assert!(member.view().get_key(&node).is_none(), "it stays deleted");
-    // So does another session, with the certificate that was renewed.
+    // The same holds for a new session with the renewed certificate.
     let (session, theirs) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
     rt::spawn("serve", async move { nodes.serve(theirs.without_registration()).await });
     let (mut sender, _receiver) = session.open().await.expect("opens");
@@ -197,22 +198,22 @@ async fn a_deleted_node_is_not_registered_again() {
 }
 
 #[tokio::test]
-async fn a_node_leads_nobody_to_loopback() {
+async fn a_remote_node_cannot_report_a_loopback_address() {
     let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     let mine = put(&member, "pods", pod("mine", "n1")).await;
     let uid = member.view().get_key(&mine).expect("there").uid.to_string();
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
-    agent.hear_all(&["welcome full=true", "set pods mine", "through"]).await;
+    agent.receive_all(&["welcome full=true", "set pods mine", "through"]).await;
     let status = raw(&json!({"phase": "Running", "podIP": "127.0.0.1", "podIPs": [{"ip": "127.0.0.1"}]}));
     let (resource, namespace, name) = ("pods".into(), "ns".into(), "mine".into());
-    agent.say(FromNode::Status { id: 1, resource, namespace, name, uid, status }).await;
-    let told = agent.hear().await;
-    assert!(told.starts_with("reported 1 \"127.0.0.1\" is not a valid address"), "{told}");
+    agent.send(FromNode::Status { id: 1, resource, namespace, name, uid, status }).await;
+    let reply = agent.receive().await;
+    assert!(reply.starts_with("reported 1 \"127.0.0.1\" is not a valid address"), "{reply}");
 }
 
 #[tokio::test]
-async fn a_node_that_comes_back_is_told_only_what_changed() {
+async fn a_reconnecting_node_receives_only_changes() {
     let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     put(&member, "configmaps", settings("1")).await;
@@ -227,10 +228,10 @@ async fn a_node_that_comes_back_is_told_only_what_changed() {
     )
     .await;
     let mut agent = Agent::connect(&nodes, "n1", seen).await;
-    agent.hear_all(&["welcome full=false", "gone pods going", "set services s", "through"]).await;
-    // A revision that this log never had: everything anew.
+    agent.receive_all(&["welcome full=false", "gone pods going", "set services s", "through"]).await;
+    // An unknown revision causes a full resync.
     let mut agent = Agent::connect(&nodes, "n1", seen + 1_000).await;
-    assert_eq!(agent.hear().await, "welcome full=true");
+    assert_eq!(agent.receive().await, "welcome full=true");
 }
 
 #[tokio::test]
@@ -238,10 +239,10 @@ async fn one_session_a_node_and_none_for_a_liar() {
     let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     let mut first = Agent::connect(&nodes, "n1", 0).await;
-    first.hear_all(&["welcome full=true", "through"]).await;
+    first.receive_all(&["welcome full=true", "through"]).await;
     let mut second = Agent::connect(&nodes, "n1", 0).await;
-    second.hear_all(&["welcome full=true", "through"]).await;
-    assert_eq!(first.closed().await, "the node has connected anew");
+    second.receive_all(&["welcome full=true", "through"]).await;
+    assert_eq!(first.closed().await, "replaced by a newer session of this node");
     assert_eq!(nodes.count(), 1);
     // Its certificate says n1.
     let (session, theirs) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
@@ -251,8 +252,8 @@ async fn one_session_a_node_and_none_for_a_liar() {
     });
     let (mut sender, _receiver) = session.open().await.expect("opens");
     sender.json(&FromNode::Hello { node: "n2".into(), seen: 0, version: "test".into() }).await.expect("sends");
-    assert!(session.closed().await.to_string().contains("its certificate is of node n1, it calls itself n2"));
-    // Garbage in the middle of a talk ends it, and nothing else.
+    assert!(session.closed().await.to_string().contains("its certificate is for node n1, but it claims to be n2"));
+    // An invalid message closes only this session.
     second.sender.frame(b"{\"dance\":1}").await.expect("sends");
     assert!(second.closed().await.contains("cannot be read"));
     assert_eq!(nodes.count(), 0);
@@ -263,7 +264,7 @@ async fn streams_reach_the_node() {
     let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
-    agent.hear_all(&["welcome full=true", "through"]).await;
+    agent.receive_all(&["welcome full=true", "through"]).await;
     let session = agent.session.clone();
     rt::spawn("agent", async move {
         loop {
@@ -305,9 +306,9 @@ async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
     let kubelet = serde_json::from_str(node_object("k1").get()).expect("JSON");
     let kubelet = put(&member, "nodes", kubelet).await;
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
-    agent.hear_all(&["welcome full=true", "through"]).await;
-    agent.say(FromNode::Register { object: node_object("n1") }).await;
-    agent.hear_all(&["set nodes n1", "through"]).await;
+    agent.receive_all(&["welcome full=true", "through"]).await;
+    agent.send(FromNode::Register { object: node_object("n1") }).await;
+    agent.receive_all(&["set nodes n1", "through"]).await;
     let ready = |key: &ObjectKey| {
         member.view().get_key(key).expect("there").value()["status"]["conditions"][0]["status"].clone()
     };

@@ -18,23 +18,23 @@ mod session;
 mod sync_loop;
 mod tokens;
 
-use crate::dns::resident::{self, Resident};
-use crate::dns::{Names, NoNames};
+use crate::dns::supervisor::{self, DnsSupervisor};
+use crate::dns::{ClusterDns, NoDns};
 use crate::image::endpoint;
-use crate::image::store::Images;
+use crate::image::store::ImageStore;
 use crate::limits::{
     MESSAGE_QUEUE_MAX, RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX, REDIRECT_WAIT_FIRST, REDIRECT_WAIT_MAX,
 };
 use crate::network::PodNetwork;
 use crate::network::bridge::Bridge;
-use crate::network::cni::{Cni, Place};
-use crate::network::kernel::{self, KernelRoutes, Means};
+use crate::network::cni::{Cni, CniPaths};
+use crate::network::kernel::{self, KernelRoutes, RoutingMode};
 use crate::network::routes::{NoRoutes, Routes};
 use crate::pod::backoff::doubling;
 use crate::runtime::cri::Cri;
 use crate::runtime::embedded::Embedded;
-use crate::runtime::{About, Runtime, oci, process};
-use crate::service::Services;
+use crate::runtime::{Runtime, RuntimeInfo, oci, process};
+use crate::service::ServiceProxy;
 use crate::service::nftables::Nftables;
 use crate::service::userspace::Userspace;
 use crate::shim::protocol::Engine;
@@ -112,9 +112,9 @@ pub struct Config {
     pub token: Option<String>,
     pub runtime: RuntimeChoice,
     /// How packets reach the pods of other nodes.
-    pub pod_routes: Means,
+    pub pod_routes: RoutingMode,
     /// Registry mirrors, and registries that use plain HTTP.
-    pub registries: Vec<endpoint::Endpoint>,
+    pub registries: Vec<endpoint::RegistryEndpoint>,
     /// The binary that runs as `pod-shim` and that the built-in image contains.
     pub binary: PathBuf,
 }
@@ -131,9 +131,9 @@ pub struct AgentParts {
     pub runtime: Arc<dyn Runtime>,
     /// `None` if pods share the host network.
     pub network: Option<Arc<dyn PodNetwork>>,
-    pub services: Arc<dyn Services>,
+    pub services: Arc<dyn ServiceProxy>,
     pub routes: Arc<dyn Routes>,
-    pub names: Arc<dyn Names>,
+    pub names: Arc<dyn ClusterDns>,
     pub volumes: Arc<dyn Volumes>,
     /// The directory of container logs.
     pub logs: PathBuf,
@@ -183,7 +183,7 @@ impl Agent {
             let (network, routes) = open_network(network, cni, &identity, &dir, &machine.ip, config.pod_routes);
             let services =
                 open_service_proxy(&identity.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
-            let names = open_dns(&identity.node, &dir, &config.binary, &runtime.about());
+            let names = open_dns(&identity.node, &dir, &config.binary, &runtime.info());
             let agent = Self::new(AgentParts {
                 node: identity.node.clone(),
                 members: identity.members.clone(),
@@ -198,7 +198,7 @@ impl Agent {
                 volumes: Arc::new(Directory::new(&dir.join("volumes"))),
                 logs: dir.join("logs"),
             });
-            for lack in agent.interfaces.runtime.about().lacks {
+            for lack in agent.interfaces.runtime.info().limitations {
                 tracing::warn!("{lack}");
             }
             let renewal = Some(Arc::new(Renewal::new(&dir, endpoint, identity, config.token.clone())));
@@ -224,7 +224,7 @@ impl Agent {
             logs,
         } = parts;
         let interfaces = PodInterfaces { node, runtime, network, volumes, logs };
-        let runtime = interfaces.runtime.about().name;
+        let runtime = interfaces.runtime.info().name;
         let network = NetworkInterfaces { network: interfaces.network.clone(), services, routes, names };
         Self {
             _lock: None,
@@ -437,7 +437,7 @@ struct OpenedRuntime {
     /// `None` if pods share the host network, or if the agent does not manage their network.
     network: Option<Arc<Bridge>>,
     /// The runtime's CNI directories, if the runtime sets up pod networks itself.
-    cni: Option<Place>,
+    cni: Option<CniPaths>,
 }
 
 async fn open_runtime(
@@ -445,7 +445,7 @@ async fn open_runtime(
     choice: &RuntimeChoice,
     dir: &Path,
     binary: &Path,
-    registries: &[endpoint::Endpoint],
+    registries: &[endpoint::RegistryEndpoint],
 ) -> Result<OpenedRuntime, String> {
     let root = nix::unistd::geteuid().is_root();
     let (engine, reason) = match choice {
@@ -469,11 +469,12 @@ async fn open_runtime(
         RuntimeChoice::Auto if root => (Engine::Oci, ""),
         RuntimeChoice::Auto => (Engine::Process, "this agent does not run as root"),
     };
-    let lacks = if engine == Engine::Process { process::lacks(reason) } else { Vec::new() };
-    let images = Arc::new(Images::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()));
+    let limitations = if engine == Engine::Process { process::limitations(reason) } else { Vec::new() };
+    let images = Arc::new(ImageStore::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()));
     let network = Arc::new(pods);
-    let opened =
-        Embedded::open(dir, binary, engine, images, network.clone(), lacks).await.map_err(|error| error.to_string())?;
+    let opened = Embedded::open(dir, binary, engine, images, network.clone(), limitations)
+        .await
+        .map_err(|error| error.to_string())?;
     Ok(OpenedRuntime { runtime: Arc::new(opened), network: (engine == Engine::Oci).then_some(network), cni: None })
 }
 
@@ -482,11 +483,11 @@ type OpenedNetwork = (Option<Arc<dyn PodNetwork>>, Arc<dyn Routes>);
 /// Opens the local pod network and the routes to other nodes. `ip` is the host's address.
 fn open_network(
     network: Option<Arc<Bridge>>,
-    cni: Option<Place>,
+    cni: Option<CniPaths>,
     identity: &NodeIdentity,
     dir: &Path,
     ip: &str,
-    means: Means,
+    means: RoutingMode,
 ) -> OpenedNetwork {
     let Some(bridge) = network else { return (None, Arc::new(NoRoutes)) };
     // A CRI runtime may attach pods to another link than the agent's bridge.
@@ -503,21 +504,21 @@ fn open_network(
 
 /// Chooses the Service proxy. nftables needs root and a pod network: on the host network a Service's rule would apply
 /// to every program.
-fn open_service_proxy(node: &str, dir: &Path, network: bool, root: bool) -> Arc<dyn Services> {
+fn open_service_proxy(node: &str, dir: &Path, network: bool, root: bool) -> Arc<dyn ServiceProxy> {
     if network && root { Arc::new(Nftables::new(&agent_id(node, dir), node)) } else { Arc::new(Userspace::new()) }
 }
 
 /// Chooses the DNS server. It needs a pod network, and root to listen on port 53.
-fn open_dns(node: &str, dir: &Path, binary: &Path, runtime: &About) -> Arc<dyn Names> {
+fn open_dns(node: &str, dir: &Path, binary: &Path, runtime: &RuntimeInfo) -> Arc<dyn ClusterDns> {
     if !runtime.pod_network || !nix::unistd::geteuid().is_root() {
-        return Arc::new(NoNames);
+        return Arc::new(NoDns);
     }
     // A CRI runtime may take pod addresses from a range outside the node's podCIDR.
     Arc::new(name_server(node, dir, binary, runtime.name == "cri"))
 }
 
-fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> Resident {
-    Resident::new(dir, binary, Path::new(RESOLVER), &agent_id(node, dir), foreign_pods)
+fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> DnsSupervisor {
+    DnsSupervisor::new(dir, binary, Path::new(RESOLVER), &agent_id(node, dir), foreign_pods)
 }
 
 /// Stops all pods of the agent in `dir` and removes its shims, namespaces, links, rules and mounts. The agent must not
@@ -538,7 +539,7 @@ pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<St
         };
         let OpenedRuntime { runtime, network, cni } =
             open_runtime(pod_network(&identity.node, &dir), &choice, &dir, binary, &[]).await?;
-        let (network, routes) = open_network(network, cni, &identity, &dir, "", Means::None);
+        let (network, routes) = open_network(network, cni, &identity, &dir, "", RoutingMode::None);
         let services = open_service_proxy(&identity.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
         let volumes = Directory::new(&dir.join("volumes"));
         let interfaces = PodInterfaces {
@@ -561,12 +562,12 @@ pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<St
         volumes.release()?;
         services.remove().await?;
         routes.remove().await?;
-        if dir.join(resident::DIR).exists() {
+        if dir.join(supervisor::DIR).exists() {
             name_server(&identity.node, &dir, binary, false).remove().await?;
         }
         if let Some(network) = network {
             network.purge().await;
-            oci::sweep();
+            oci::remove_empty_cgroups();
         }
         Ok(pods.into_values().collect())
     })

@@ -1,48 +1,48 @@
-//! Names on this worker: the port through which pods find Services and each other by name. It must answer while no member of the cluster
-//! is there and while the agent restarts.
+//! Cluster DNS on this node: the interface through which pods resolve Services and other pods. It must keep working
+//! while no member is reachable and while the agent restarts.
 pub mod answer;
+pub mod config;
 mod forward;
-pub mod resident;
 pub mod server;
-pub mod told;
+pub mod supervisor;
 pub mod zone;
 
-use crate::network::Doing;
-use crate::network::address::Range;
+use crate::network::NetworkFuture;
+use crate::network::address::Cidr;
 use serde_json::Value;
 
-/// What names are made of, as this node was told.
+/// The cluster objects and settings from which the DNS records are built.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Known {
+pub struct DnsInputs {
     /// `cluster.local`.
     pub domain: String,
-    /// The addresses of this node's own pods. Their first one is the node's, where the pods ask.
-    pub range: Option<Range>,
+    /// This node's pod CIDR. The DNS server listens on its gateway address.
+    pub range: Option<Cidr>,
     pub services: Vec<Value>,
     pub slices: Vec<Value>,
     /// The ConfigMap `kube-system/kube-dns`, if there is one: stub domains and upstream servers.
     pub settings: Option<Value>,
 }
 
-/// Whatever answers the pods' questions for names.
-pub trait Names: Send + Sync {
-    /// Answers from exactly this from now on. Called with the same it does nothing. After an error what was known before is answered on,
-    /// and calling again is right. Gives what is wrong although names resolve: a port that another program holds, say.
-    fn apply<'a>(&'a self, known: &'a Known) -> Doing<'a, Result<Option<String>, String>>;
+/// Answers the DNS queries of pods.
+pub trait ClusterDns: Send + Sync {
+    /// Replaces all records. Idempotent. After an error the previous records stay in use, and the caller should retry.
+    /// Returns a warning if DNS works but is degraded, for example because another program uses port 53.
+    fn apply<'a>(&'a self, inputs: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>>;
 
-    /// Ends it. Nothing to end is fine.
-    fn remove(&self) -> Doing<'_, Result<(), String>>;
+    /// Stops serving DNS. Idempotent.
+    fn remove(&self) -> NetworkFuture<'_, Result<(), String>>;
 }
 
-/// For machines without pod networks: nobody answers.
-pub struct NoNames;
+/// Serves no DNS. For nodes without a pod network.
+pub struct NoDns;
 
-impl Names for NoNames {
-    fn apply<'a>(&'a self, _: &'a Known) -> Doing<'a, Result<Option<String>, String>> {
+impl ClusterDns for NoDns {
+    fn apply<'a>(&'a self, _: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn remove(&self) -> Doing<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
         Box::pin(async { Ok(()) })
     }
 }

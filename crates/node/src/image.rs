@@ -1,14 +1,14 @@
-//! Images: what one is, how it is named and read. The store, the registry and archives stand in the rooms below; it runs nothing.
+//! OCI images: manifests, configuration and digests. The submodules pull, load, unpack and store them.
 pub mod archive;
 pub mod builtin;
 pub mod endpoint;
+pub mod garbage_collection;
 mod http;
 pub mod progress;
 pub mod reference;
 pub mod registry;
 pub mod store;
 pub mod unpack;
-pub mod unused;
 mod zstd;
 
 use crate::runtime::ImageInfo;
@@ -17,23 +17,23 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// An image that is here, ready to be run.
+/// A local image that is unpacked and ready to run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
-    /// What is shown as `imageID`: `name@digest`, or the configuration's digest.
+    /// The `imageID`: `name@digest`, or the configuration's digest.
     pub id: String,
     pub names: Vec<String>,
     pub bytes: u64,
-    pub config: Config,
+    pub config: ImageConfig,
     /// Unpacked layers, top first.
     pub lowers: Vec<PathBuf>,
     pub builtin: bool,
 }
 
-/// What the OCI image configuration says of running it.
+/// The execution parameters of the OCI image configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Config {
+pub struct ImageConfig {
     #[serde(rename = "Entrypoint")]
     pub entrypoint: Option<Vec<String>>,
     #[serde(rename = "Cmd")]
@@ -56,7 +56,8 @@ impl Image {
         ImageInfo { id: self.id.clone(), names: self.names.clone(), bytes: self.bytes, user }
     }
 
-    /// What is executed: the pod's command or the image's entrypoint, the pod's arguments or the image's.
+    /// The command line: the container's command or the image's entrypoint, then the container's or the image's
+    /// arguments.
     #[must_use]
     pub fn command(&self, command: &[String], args: &[String]) -> Vec<String> {
         let own = |list: &Option<Vec<String>>| list.clone().unwrap_or_default();
@@ -69,7 +70,7 @@ impl Image {
         all
     }
 
-    /// The image's environment, with a PATH if it names none.
+    /// The image's environment, with a default PATH if it has none.
     #[must_use]
     pub fn environment(&self) -> Vec<(String, String)> {
         let split = |text: &String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -81,7 +82,7 @@ impl Image {
     }
 }
 
-/// An OCI image manifest, or Docker's of schema 2: what we read of it.
+/// The used fields of an OCI image manifest or a Docker schema 2 manifest.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Manifest {
     pub config: Descriptor,
@@ -146,7 +147,7 @@ pub fn digest_of(bytes: &[u8]) -> String {
     digest_text(&Sha256::digest(bytes))
 }
 
-/// `sha256:` and the digits.
+/// Formats a hash as `sha256:HEX`.
 #[must_use]
 pub fn digest_text(digest: &[u8]) -> String {
     use std::fmt::Write as _;
@@ -156,7 +157,7 @@ pub fn digest_text(digest: &[u8]) -> String {
     })
 }
 
-/// The digits of a sha256 digest: a file name that can be nothing else.
+/// The hex digits of a sha256 digest, validated so that they are safe as a file name.
 pub(crate) fn hex(digest: &str) -> Result<&str, String> {
     digest
         .strip_prefix("sha256:")

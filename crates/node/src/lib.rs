@@ -1,8 +1,9 @@
-//! One worker: a pure plan of what each pod needs, and the ports through which it is done: runtime, network, service.
-//! It never reads the store and decides nothing about where pods go.
+//! The node agent, Rutter's kubelet: a pure plan for each pod, and the interfaces that carry it out (runtime, volumes,
+//! network, Services, DNS). It never reads the store and does not schedule pods.
 pub mod agent;
+mod disk_usage;
 pub mod dns;
-pub mod hello;
+pub mod hello_server;
 pub mod image;
 pub mod limits;
 pub mod network;
@@ -12,5 +13,4 @@ pub mod runtime;
 pub mod service;
 pub mod shim;
 pub mod streams;
-mod usage;
 pub mod volume;

@@ -1,14 +1,14 @@
-//! The port through which pods get addresses of their own on one machine. It says what can be asked, and knows nothing of services.
+//! The pod network interface, which gives each pod of a node a network namespace and an IP address.
 pub mod address;
 pub mod bridge;
 pub mod cni;
 pub mod kernel;
 mod links;
 mod netns;
-mod peers;
+mod ping;
 mod plan;
 pub mod routes;
-mod table;
+mod routing_table;
 mod vxlan;
 
 use crate::runtime::SandboxSpec;
@@ -16,30 +16,30 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 
-pub type Doing<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type NetworkFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// What a pod got.
+/// The network namespace and addresses of a pod.
 #[derive(Clone, Debug)]
-pub struct Attached {
+pub struct Attachment {
     pub netns: PathBuf,
     pub ips: Vec<String>,
 }
 
-/// Whatever gives pods their addresses.
+/// Connects pods to the node's network.
 pub trait PodNetwork: Send + Sync {
-    /// The node's `spec.podCIDR`.
+    /// Sets the node's `spec.podCIDR`.
     ///
     /// # Errors
-    /// If it is no IPv4 range with room for a pod.
-    fn set_range(&self, cidr: &str) -> Result<(), String>;
-    /// Gives the sandbox `id` a namespace with an address. After an error nothing is left behind that `detach` does not take away.
-    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> Doing<'a, Result<Attached, String>>;
-    /// Takes away what `attach` gave. Nothing to take is fine.
-    fn detach<'a>(&'a self, id: &'a str) -> Doing<'a, ()>;
-    /// Writes again the rules that somebody else took away, as a reload of the machine's own nftables rules does.
-    fn restore(&self) -> Doing<'_, Result<(), String>> {
+    /// If it is not an IPv4 CIDR that is large enough for a pod.
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String>;
+    /// Gives the sandbox `id` a network namespace with an address. After an error, `detach` cleans up.
+    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> NetworkFuture<'a, Result<Attachment, String>>;
+    /// Undoes `attach`. Idempotent.
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()>;
+    /// Restores rules that another program deleted, as a reload of the host's nftables rules does.
+    fn restore(&self) -> NetworkFuture<'_, Result<(), String>> {
         Box::pin(async { Ok(()) })
     }
-    /// Takes everything away.
-    fn purge(&self) -> Doing<'_, ()>;
+    /// Removes all namespaces, links and rules.
+    fn purge(&self) -> NetworkFuture<'_, ()>;
 }

@@ -1,31 +1,31 @@
-//! Hands text to `nft -f -`: one process, one transaction. It renders nothing.
+//! Runs `nft -f -`: one process for each transaction.
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 
-/// Set on a connection's first packet whose source is to become this machine's: the bit that kube-proxy uses as well.
+/// Marks a connection's first packet for masquerading, with the same bit as kube-proxy.
 pub(crate) const MARK: &str = "meta mark set meta mark or 0x4000";
 
 /// How long one transaction may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Applies `text` atomically.
 ///
 /// # Errors
-/// What nft said, or that it is not installed.
+/// If nft fails, times out or is not installed.
 pub(crate) async fn apply(text: &str) -> Result<(), String> {
     let mut command = tokio::process::Command::new("nft");
     command.args(["-f", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
-    let mut child = command.spawn().map_err(|why| format!("nft cannot be run ({why}); install nftables"))?;
+    let mut child = command.spawn().map_err(|error| format!("cannot run nft ({error}); install nftables"))?;
     let work = async {
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(text.as_bytes()).await?;
         }
         child.wait_with_output().await
     };
-    match rt::timeout(PATIENCE, work).await {
-        None => Err("nft did not end in time".into()),
-        Some(Err(why)) => Err(format!("nft: {why}")),
+    match rt::timeout(TIMEOUT, work).await {
+        None => Err("nft timed out".into()),
+        Some(Err(error)) => Err(format!("nft: {error}")),
         Some(Ok(output)) if output.status.success() => Ok(()),
         Some(Ok(output)) => Err(format!(
             "nft: {}",
@@ -34,11 +34,11 @@ pub(crate) async fn apply(text: &str) -> Result<(), String> {
     }
 }
 
-/// Whether the table is there. If that cannot be asked it is taken to be: whoever writes to it next says what is wrong.
-pub(crate) async fn stands(table: &str) -> bool {
+/// Whether the table exists. Returns true if nft fails: the next write reports that error.
+pub(crate) async fn table_exists(table: &str) -> bool {
     let mut command = tokio::process::Command::new("nft");
     command.args(["list", "tables", "ip"]).stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
-    match rt::timeout(PATIENCE, command.output()).await {
+    match rt::timeout(TIMEOUT, command.output()).await {
         Some(Ok(output)) if output.status.success() => {
             String::from_utf8_lossy(&output.stdout).lines().any(|line| line.split_whitespace().last() == Some(table))
         }

@@ -1,4 +1,4 @@
-//! The port to whatever runs containers, shaped as the CRI is. It says what can be asked and in which words; it runs nothing.
+//! The container runtime interface and its types, modeled on the CRI.
 pub(crate) mod cgroup;
 pub mod container_log;
 pub mod cri;
@@ -20,25 +20,24 @@ use std::pin::Pin;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, RuntimeError>> + Send + 'a>>;
+pub type RuntimeFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, RuntimeError>> + Send + 'a>>;
 
-/// Bytes both ways: of an exec (channel frames, see `link::message::NodeStream`) or of a forwarded connection.
+/// A bidirectional stream: an exec (channel frames, see `link::message::NodeStream`) or a forwarded connection.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 pub type BoxDuplex = Box<dyn Duplex>;
 
-/// Why the runtime did not do it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeError {
     /// No such sandbox, container or image.
     NotFound(String),
-    /// The image's name or content is wrong: trying again does not help by itself.
+    /// The image's name or content is invalid: a retry alone does not help.
     InvalidImage(String),
-    /// The image could not be had.
+    /// The image could not be downloaded.
     Pull(String),
-    /// What was asked cannot be done with this pod here: `CreateContainerConfigError`.
+    /// The runtime cannot run this configuration: `CreateContainerConfigError`.
     Config(String),
-    /// Asked at the wrong moment: an exec in a container that does not run.
+    /// The container is in the wrong state, for example not running for an exec.
     State(String),
     Failed(String),
 }
@@ -57,9 +56,9 @@ impl std::fmt::Display for RuntimeError {
 
 impl std::error::Error for RuntimeError {}
 
-/// What runtime this is, for the node's `nodeInfo` and conditions.
+/// Describes the runtime, for the node's `nodeInfo` and conditions.
 #[derive(Clone, Debug, Default)]
-pub struct About {
+pub struct RuntimeInfo {
     /// `oci`, `process`, `cri`.
     pub name: String,
     pub version: String,
@@ -67,15 +66,15 @@ pub struct About {
     pub scheme: String,
     /// Pods have addresses of their own; if not, they share the machine's.
     pub pod_network: bool,
-    /// `events` says what changes; if not, the caller must look by itself.
+    /// The runtime supports `events`. Otherwise the caller must poll.
     pub events: bool,
-    /// What this runtime cannot do here, in sentences.
-    pub lacks: Vec<String>,
+    /// The runtime's limitations on this host, as sentences for the operator.
+    pub limitations: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageInfo {
-    /// What is shown as `imageID`.
+    /// The `imageID` of the container status.
     pub id: String,
     pub names: Vec<String>,
     pub bytes: u64,
@@ -107,17 +106,17 @@ pub struct SandboxSpec {
     pub host_network: bool,
     pub host_pid: bool,
     pub host_ipc: bool,
-    /// Its containers see each other's processes.
+    /// `shareProcessNamespace`.
     #[serde(default)]
     pub share_processes: bool,
-    /// One of its containers will be privileged: containerd must know before.
+    /// The pod has a privileged container. containerd must know this when it creates the sandbox.
     #[serde(default)]
     pub privileged: bool,
     pub log_dir: PathBuf,
     pub dns: Dns,
     /// Below the runtime's own cgroup root: `pod<uid>`.
     pub cgroup: String,
-    /// Of the pod as a whole. No CPU shares: those of its containers together.
+    /// Pod-level limits. If CPU shares are 0, the sum over the containers is used.
     #[serde(default)]
     pub limits: Limits,
     pub ports: Vec<HostPort>,
@@ -144,13 +143,12 @@ pub struct HostPort {
     pub address: String,
 }
 
-/// A security profile: of seccomp.
+/// A seccomp profile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Profile {
+pub enum SeccompProfile {
     Unconfined,
-    /// The runtime's own.
     RuntimeDefault,
-    /// A file of the machine, relative to the kubelet's directory of profiles.
+    /// A file on the host, relative to the kubelet's profile directory.
     Localhost(String),
 }
 
@@ -158,10 +156,10 @@ pub enum Profile {
 pub struct ContainerSpec {
     pub name: String,
     pub attempt: u32,
-    /// Ends in a row before this attempt; the runtime only keeps it.
+    /// Consecutive exits before this attempt, for the back-off. The runtime only stores it.
     pub level: u32,
     pub image: String,
-    /// As the pod has them, for the container's status; the runtime only keeps them. The limits themselves follow below.
+    /// The container's `resources`, for its status. The runtime only stores them and applies the limits below.
     #[serde(default)]
     pub resources: serde_json::Value,
     /// Replaces the image's entrypoint if not empty.
@@ -177,7 +175,7 @@ pub struct ContainerSpec {
     /// Only these groups, not also those of the user in the image's `/etc/group` (`supplementalGroupsPolicy: Strict`).
     #[serde(default)]
     pub groups_strict: bool,
-    /// The container of the same pod whose processes this one sees; empty: none.
+    /// The container whose PID namespace this one joins (`targetContainerName`), or empty.
     #[serde(default)]
     pub target: String,
     pub must_not_be_root: bool,
@@ -187,7 +185,7 @@ pub struct ContainerSpec {
     pub capabilities_add: Vec<String>,
     pub capabilities_drop: Vec<String>,
     #[serde(default)]
-    pub seccomp: Option<Profile>,
+    pub seccomp: Option<SeccompProfile>,
     pub cpu_shares: u64,
     /// Microseconds per 100 ms.
     pub cpu_quota: Option<i64>,
@@ -196,12 +194,12 @@ pub struct ContainerSpec {
     pub tty: bool,
     pub stdin: bool,
     pub stdin_once: bool,
-    /// The name of the signal that asks it to end; empty: the image's, or SIGTERM.
+    /// The name of the stop signal. If empty, the image's stop signal or SIGTERM.
     #[serde(default)]
     pub stop_signal: String,
-    /// Where in the container a last word may be left; empty: nowhere.
+    /// `terminationMessagePath`, or empty for none.
     pub termination_path: String,
-    /// Without a last word the end of its log tells why it failed (`FallbackToLogsOnError`).
+    /// Use the end of the log if a failed container has no termination message (`FallbackToLogsOnError`).
     #[serde(default)]
     pub termination_log: bool,
     /// Relative to the sandbox's log directory: `NAME/ATTEMPT.log`.
@@ -209,18 +207,18 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// The container of the sandbox `view` whose processes this one is to see, if it names one.
+    /// Finds the target container in the sandbox, if one is set.
     ///
     /// # Errors
-    /// `Config` if that one does not run.
+    /// `Config` if it is not running.
     pub(crate) fn target_in<'a>(&self, view: &'a SandboxView) -> Result<Option<&'a ContainerView>, RuntimeError> {
         if self.target.is_empty() {
             return Ok(None);
         }
         let runs = |one: &&ContainerView| one.name == self.target && one.started.is_some() && one.end.is_none();
-        let why =
-            || RuntimeError::Config(format!("unable to find target container {:?}: it does not run", self.target));
-        view.containers.iter().find(runs).map(Some).ok_or_else(why)
+        let error =
+            || RuntimeError::Config(format!("unable to find target container {:?}: it is not running", self.target));
+        view.containers.iter().find(runs).map(Some).ok_or_else(error)
     }
 
     #[must_use]
@@ -239,14 +237,14 @@ pub struct Mount {
     pub source: PathBuf,
     pub target: String,
     pub read_only: bool,
-    /// What is mounted in it is read-only too.
+    /// Submounts are read-only too.
     #[serde(default)]
     pub recursive_read_only: bool,
     #[serde(default)]
     pub propagation: Propagation,
 }
 
-/// Whether mounts that are made later below a volume are seen on its other side too.
+/// `mountPropagation`: whether later submounts propagate between host and container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Propagation {
     #[default]
@@ -277,18 +275,18 @@ pub struct ContainerView {
     pub level: u32,
     pub image: String,
     pub image_id: String,
-    /// What it may use now; `None` if this runtime sets no limits.
+    /// The current limits; `None` if this runtime sets no limits.
     pub limits: Option<Limits>,
     pub log: PathBuf,
-    /// Those of its `ContainerSpec`.
+    /// Copied from the `ContainerSpec`.
     pub resources: serde_json::Value,
-    /// `None` if the runtime does not say.
+    /// `None` if the runtime does not report it.
     pub user: Option<User>,
     pub started: Option<u64>,
-    pub end: Option<End>,
+    pub end: Option<ContainerExit>,
 }
 
-/// As whom the first process of a container was started.
+/// The user and groups of a container's first process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
     pub uid: i64,
@@ -298,7 +296,7 @@ pub struct User {
 
 /// How a container ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct End {
+pub struct ContainerExit {
     pub code: i32,
     pub signal: i32,
     pub reason: String,
@@ -313,41 +311,41 @@ pub struct ExecSpec {
     pub tty: bool,
 }
 
-/// Runs sandboxes and containers. Everything is safe to ask twice; what is gone already is not an error to remove.
+/// Runs sandboxes and containers. Every call may be retried, and removing something that does not exist succeeds.
 pub trait Runtime: Send + Sync {
-    fn about(&self) -> About;
-    /// The image, if it is here.
-    fn image<'a>(&'a self, name: &'a str) -> Answer<'a, Option<ImageInfo>>;
-    fn images(&self) -> Answer<'_, Vec<ImageInfo>>;
-    /// The directories whose files make up the image, top first, to be mounted as a volume.
-    fn layers<'a>(&'a self, name: &'a str) -> Answer<'a, Vec<PathBuf>> {
-        let why = format!("the runtime {} cannot mount the image {name} as a volume", self.about().name);
-        Box::pin(std::future::ready(Err(RuntimeError::Config(why))))
+    fn info(&self) -> RuntimeInfo;
+    /// Looks up a local image.
+    fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>>;
+    fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>>;
+    /// The image's layer directories, top first, for an image volume.
+    fn layers<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Vec<PathBuf>> {
+        let error = format!("the runtime {} cannot mount the image {name} as a volume", self.info().name);
+        Box::pin(std::future::ready(Err(RuntimeError::Config(error))))
     }
-    fn pull<'a>(&'a self, name: &'a str, credentials: Option<Credentials>) -> Answer<'a, ImageInfo>;
-    /// Makes the pod's surroundings; the new sandbox's id.
-    fn run_sandbox(&self, spec: SandboxSpec) -> Answer<'_, String>;
-    /// Ends everything in it and gives its addresses back. What ended can still be read.
-    fn stop_sandbox<'a>(&'a self, id: &'a str) -> Answer<'a, ()>;
-    fn remove_sandbox<'a>(&'a self, id: &'a str) -> Answer<'a, ()>;
-    fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> Answer<'a, String>;
-    fn start<'a>(&'a self, container: &'a str) -> Answer<'a, ()>;
-    /// Asks it to end, and kills it after `grace` milliseconds; returns when it has ended.
-    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> Answer<'a, ()>;
-    /// Changes what a running container may use.
-    fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> Answer<'a, ()>;
-    fn remove<'a>(&'a self, container: &'a str) -> Answer<'a, ()>;
+    fn pull<'a>(&'a self, name: &'a str, credentials: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo>;
+    /// Creates and starts a sandbox, and returns its ID.
+    fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String>;
+    /// Stops all containers and releases the addresses. Their exit status stays readable.
+    fn stop_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()>;
+    fn remove_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()>;
+    fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String>;
+    fn start<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()>;
+    /// Sends the stop signal, and SIGKILL after `grace` milliseconds. Returns when the container has exited.
+    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()>;
+    /// Changes the limits of a running container.
+    fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()>;
+    fn remove<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()>;
     /// Sandboxes of the pod `uid`, or all.
-    fn list<'a>(&'a self, uid: Option<&'a str>) -> Answer<'a, Vec<SandboxView>>;
-    /// Bytes that the containers of the pod `uid` wrote into their roots, by their names; what is not known is not there.
-    fn written<'a>(&'a self, _uid: &'a str) -> Answer<'a, BTreeMap<String, u64>> {
+    fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>>;
+    /// Bytes in the writable layer of each container of the pod, by container name. Unknown sizes are omitted.
+    fn writable_layer_bytes<'a>(&'a self, _uid: &'a str) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
         Box::pin(std::future::ready(Ok(BTreeMap::new())))
     }
-    /// A process beside the container's own. Channel frames follow.
-    fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> Answer<'a, BoxDuplex>;
-    fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> Answer<'a, BoxDuplex>;
+    /// Runs a command in the container. The stream carries channel frames.
+    fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex>;
+    fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex>;
     /// A TCP connection to a port of the pod, made from inside it.
-    fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> Answer<'a, BoxDuplex>;
-    /// Uids of pods in which something changed. One caller.
+    fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> RuntimeFuture<'a, BoxDuplex>;
+    /// UIDs of pods whose state changed. Only one caller can take the receiver.
     fn events(&self) -> Option<UnboundedReceiver<String>>;
 }

@@ -1,33 +1,33 @@
-//! Services on this worker: the port through which virtual addresses and node ports are made to lead to pods. It must never
-//! judge whether an endpoint is ready (it is told), touch rules that are not its own, or show the world a half-written state.
+//! The Service proxy interface (kube-proxy's task): forwards cluster IPs and node ports to pods. An implementation
+//! takes readiness from EndpointSlices, changes only its own rules, and never exposes a half-written state.
 mod conntrack;
 pub mod nftables;
 pub mod table;
 pub mod userspace;
 
-use crate::network::address::Range;
+use crate::network::address::Cidr;
 use serde_json::Value;
 use std::future::Future;
 use std::pin::Pin;
 
-pub type Done<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
+pub type ProxyFuture<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
 
-/// Whatever makes services reachable on this machine.
-pub trait Services: Send + Sync {
-    /// Makes exactly these services reachable, through these endpoint slices: what is not among them is so no longer. Called
-    /// with the same objects it does nothing. After an error, whatever stood before stands on, and calling again is right.
-    fn apply<'a>(&'a self, services: &'a [Value], slices: &'a [Value]) -> Done<'a>;
+/// Makes Services reachable on this node.
+pub trait ServiceProxy: Send + Sync {
+    /// Replaces all Services and endpoints. Idempotent. After an error the previous state stays in use, and the caller
+    /// should retry.
+    fn apply<'a>(&'a self, services: &'a [Value], slices: &'a [Value]) -> ProxyFuture<'a>;
 
-    /// Writes again what somebody else took away, as a reload of the machine's own nftables rules does.
-    fn restore(&self) -> Done<'_> {
+    /// Restores rules that another program deleted, as a reload of the host's nftables rules does.
+    fn restore(&self) -> ProxyFuture<'_> {
         Box::pin(async { Ok(()) })
     }
 
-    /// Takes everything away. Nothing to take is fine.
-    fn remove<'a>(&'a self) -> Done<'a>;
+    /// Removes all Services. Idempotent.
+    fn remove<'a>(&'a self) -> ProxyFuture<'a>;
 
-    /// The addresses of the pods on this machine, those of its other agents too: from the next `apply` on.
-    fn set_pod_ranges(&self, ranges: &[Range]);
+    /// Sets the pod CIDRs of all agents on this host. Takes effect with the next `apply`.
+    fn set_pod_ranges(&self, ranges: &[Cidr]);
 
     fn name(&self) -> &'static str;
 }

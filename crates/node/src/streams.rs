@@ -1,5 +1,5 @@
-//! What a member asks of a pod here beside the plan: its log, a command in it, its terminal, a connection to its port.
-//! It starts and stops no container, and believes the runtime, not the member, about what there is.
+//! Serves the streams that a member opens to this node: logs, exec, attach and port-forward. Containers are looked up
+//! in the runtime.
 mod copy;
 mod log_files;
 mod log_follow;
@@ -17,73 +17,73 @@ use std::time::Duration;
 use target::{Target, refuse};
 use tokio::sync::Semaphore;
 
-/// Answers the streams that the member opens, each in a task of its own, until the session ends. A log that is followed ends
-/// when the member ends its half of the stream: nobody reads it any more.
+/// Serves each stream in its own task until the session ends. A followed log ends when the member closes its side of
+/// the stream.
 pub async fn serve(session: Session, runtime: Arc<dyn Runtime>) {
-    let places = Arc::new(Semaphore::new(STREAMS_MAX));
+    let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     while let Ok((mut sender, receiver)) = session.accept().await {
-        let place = places.clone().try_acquire_owned();
+        let permit = permits.clone().try_acquire_owned();
         let (runtime, session) = (runtime.clone(), session.clone());
         rt::spawn("stream", async move {
-            let Ok(_place) = place else {
-                let message = format!("this node serves {STREAMS_MAX} streams already");
-                return say(&mut sender, &StreamReply::Refused { code: 503, message }).await;
+            let Ok(_permit) = permit else {
+                let message = format!("too many streams: this node serves at most {STREAMS_MAX}; retry later");
+                return reject(&mut sender, &StreamReply::Refused { code: 503, message }).await;
             };
-            let answer = std::pin::pin!(answer(sender, receiver, runtime));
-            // What a stream has open does not outlive the session that it belongs to.
+            let answer = std::pin::pin!(serve_stream(sender, receiver, runtime));
+            // Release the stream's resources when its session closes.
             if let Either::Right(_) = select(answer, std::pin::pin!(session.closed())).await {
-                tracing::debug!("a stream was cut by the end of its session");
+                tracing::debug!("stream cancelled because its session closed");
             }
         });
     }
 }
 
-async fn answer(mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
+async fn serve_stream(mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
     let head = rt::timeout(Duration::from_millis(STREAM_HEAD_WAIT), receiver.json::<NodeStream>()).await;
     let head = match head {
         Some(Ok(Some(head))) => head,
         Some(Ok(None) | Err(LinkError::Closed(_))) => return,
-        Some(Err(why)) => {
-            let message = format!("the stream's head cannot be read: {why}");
-            return say(&mut sender, &StreamReply::Refused { code: 400, message }).await;
+        Some(Err(error)) => {
+            let message = format!("invalid stream header: {error}");
+            return reject(&mut sender, &StreamReply::Refused { code: 400, message }).await;
         }
         None => {
-            let message = "the stream's head did not come in time".into();
-            return say(&mut sender, &StreamReply::Refused { code: 400, message }).await;
+            let message = "timed out waiting for the stream header".into();
+            return reject(&mut sender, &StreamReply::Refused { code: 400, message }).await;
         }
     };
-    let whole = matches!(head, NodeStream::Forward { .. });
+    let half_close = matches!(head, NodeStream::Forward { .. });
     match open(head, &runtime).await {
-        Err(refused) => say(&mut sender, &refused).await,
-        Ok(Opened::Log(log)) => {
+        Err(refused) => reject(&mut sender, &refused).await,
+        Ok(OpenedStream::Log(log)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {
                 log_follow::send(*log, sender, receiver, runtime).await;
             }
         }
-        Ok(Opened::Bytes(pod)) => {
+        Ok(OpenedStream::Bytes(pod)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {
-                copy::pump(sender, receiver, pod, whole).await;
+                copy::bidirectional(sender, receiver, pod, half_close).await;
             }
         }
     }
 }
 
-async fn say(sender: &mut Sender, reply: &StreamReply) {
+async fn reject(sender: &mut Sender, reply: &StreamReply) {
     let saying = async {
         sender.json(reply).await?;
         sender.finish().await
     };
-    if let Some(Err(why)) = rt::timeout(Duration::from_millis(STREAM_HEAD_WAIT), saying).await {
-        tracing::debug!(%why, "a refusal was not heard");
+    if let Some(Err(error)) = rt::timeout(Duration::from_millis(STREAM_HEAD_WAIT), saying).await {
+        tracing::debug!(%error, "cannot send the error reply of a stream");
     }
 }
 
-enum Opened {
-    Log(Box<log_follow::Log>),
+enum OpenedStream {
+    Log(Box<log_follow::LogStream>),
     Bytes(BoxDuplex),
 }
 
-async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<Opened, StreamReply> {
+async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<OpenedStream, StreamReply> {
     match head {
         NodeStream::Logs {
             namespace,
@@ -100,12 +100,13 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<Opened, St
         } => {
             let target = Target { namespace, pod, uid };
             let sandboxes = target.sandboxes(runtime.as_ref()).await?;
-            let view = target::logged(&sandboxes, &target, &container, previous)?;
+            let view = target::log_source(&sandboxes, &target, &container, previous)?;
             let uid = sandboxes.last().map(|sandbox| sandbox.uid.clone()).unwrap_or_default();
             let since = since_seconds.map(|seconds| rt::wall().saturating_sub(seconds.saturating_mul(1_000)));
-            let wanted = log_text::Wanted { since: since.max(since_time), timestamps, limit: limit_bytes, skip: 0 };
-            let log = log_follow::Log::open(uid, &view, wanted, tail_lines, follow).await?;
-            Ok(Opened::Log(Box::new(log)))
+            let options =
+                log_text::LogOptions { since: since.max(since_time), timestamps, limit: limit_bytes, skip: 0 };
+            let log = log_follow::LogStream::open(uid, &view, options, tail_lines, follow).await?;
+            Ok(OpenedStream::Log(Box::new(log)))
         }
         NodeStream::Exec { namespace, pod, uid, container, command, stdin, tty } => {
             let target = Target { namespace, pod, uid };
@@ -114,27 +115,27 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<Opened, St
                 return Err(refuse(400, "you must specify at least one command for the container"));
             }
             let opened = runtime.exec(&view.id, ExecSpec { command, stdin, tty }).await;
-            opened.map(Opened::Bytes).map_err(refused)
+            opened.map(OpenedStream::Bytes).map_err(refused)
         }
         NodeStream::Attach { namespace, pod, uid, container, stdin, tty: _ } => {
             let target = Target { namespace, pod, uid };
             let view = target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
-            runtime.attach(&view.id, stdin).await.map(Opened::Bytes).map_err(refused)
+            runtime.attach(&view.id, stdin).await.map(OpenedStream::Bytes).map_err(refused)
         }
         NodeStream::Forward { namespace, pod, uid, port } => {
             let target = Target { namespace, pod, uid };
             let sandboxes = target.sandboxes(runtime.as_ref()).await?;
             let sandbox = target::ready(&sandboxes, &target)?;
-            runtime.forward(&sandbox.id, port).await.map(Opened::Bytes).map_err(refused)
+            runtime.forward(&sandbox.id, port).await.map(OpenedStream::Bytes).map_err(refused)
         }
     }
 }
 
-fn refused(why: RuntimeError) -> StreamReply {
-    let code = match &why {
+fn refused(error: RuntimeError) -> StreamReply {
+    let code = match &error {
         RuntimeError::NotFound(_) => 404,
         RuntimeError::State(_) | RuntimeError::Config(_) => 400,
         RuntimeError::InvalidImage(_) | RuntimeError::Pull(_) | RuntimeError::Failed(_) => 500,
     };
-    refuse(code, &why.to_string())
+    refuse(code, &error.to_string())
 }

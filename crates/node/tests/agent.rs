@@ -1,6 +1,6 @@
 //! Tests the agent with a real runtime and real volumes against a scripted member.
 
-use crate::ground::Ground;
+use crate::runtime_fixture::RuntimeFixture;
 use futures::future::{Either, select};
 use link::error::LinkError;
 use link::memory::pair;
@@ -11,7 +11,7 @@ use link::sessions::{IncomingSession, Sessions};
 use node::agent::machine::Machine;
 use node::agent::pressure::HostMeter;
 use node::agent::{Agent, AgentParts};
-use node::dns::NoNames;
+use node::dns::NoDns;
 use node::network::routes::NoRoutes;
 use node::runtime::Runtime;
 use node::service::userspace::Userspace;
@@ -38,21 +38,21 @@ impl Sessions for Members {
     }
 }
 
-fn agent(ground: &Ground, runtime: Arc<dyn Runtime>) -> (Agent, UnboundedReceiver<Session>) {
+fn agent(fixture: &RuntimeFixture, runtime: Arc<dyn Runtime>) -> (Agent, UnboundedReceiver<Session>) {
     let (dialled, sessions) = unbounded_channel();
     let agent = Agent::new(AgentParts {
         node: "n".into(),
         members: vec!["m".into()],
         sessions: Arc::new(Members(dialled)),
         machine: Machine::default(),
-        meter: Arc::new(HostMeter { dir: ground.dir().into() }),
+        meter: Arc::new(HostMeter { dir: fixture.dir().into() }),
         runtime,
         network: None,
         services: Arc::new(Userspace::new()),
         routes: Arc::new(NoRoutes),
-        names: Arc::new(NoNames),
-        volumes: Arc::new(Directory::new(&ground.dir().join("volumes"))),
-        logs: ground.dir().join("logs"),
+        names: Arc::new(NoDns),
+        volumes: Arc::new(Directory::new(&fixture.dir().join("volumes"))),
+        logs: fixture.dir().join("logs"),
     });
     (agent, sessions)
 }
@@ -63,12 +63,12 @@ fn set(resource: &str, object: &Value) -> ToNode {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_of_the_downward_api_follow_the_pods_labels() {
-    let ground = match Ground::process() {
-        Ok(ground) => ground,
+    let fixture = match RuntimeFixture::process() {
+        Ok(fixture) => fixture,
         Err(error) => return eprintln!("SKIPPED: {error}"),
     };
-    let runtime: Arc<dyn Runtime> = ground.open().await.expect("opens").into();
-    let (agent, mut sessions) = agent(&ground, runtime.clone());
+    let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
+    let (agent, mut sessions) = agent(&fixture, runtime.clone());
     let member = async {
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
@@ -82,7 +82,7 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
         for message in [welcome, set("nodes", &node), set("pods", &pod), ToNode::Through { revision: 1 }] {
             sender.json(&message).await.expect("sends");
         }
-        let labels = ground.dir().join("volumes/labels-1/info/labels");
+        let labels = fixture.dir().join("volumes/labels-1/info/labels");
         let first = wait_for_text(&labels, "a=\"1\"").await;
         pod["metadata"]["labels"]["a"] = "2".into();
         sender.json(&set("pods", &pod)).await.expect("sends");

@@ -1,9 +1,9 @@
-//! What the fuzzer begins with for the name server, and what it has found and was mended: each is taken once, without the fuzzer.
+//! Runs the DNS fuzzer's seeds and past findings once each, without the fuzzer.
 
 use crate::question;
 use std::path::Path;
 
-/// In debug builds, on a busy machine.
+/// Allows for a debug build on a busy machine.
 const MILLIS_MAX: u128 = 5_000;
 
 #[test]
@@ -16,7 +16,7 @@ fn every_question_that_is_kept_is_taken() {
     for file in files {
         let bytes = std::fs::read(&file).expect("a file");
         let began = rt::now();
-        // The name first, so that a panic is known by it.
+        // Print the name first, to identify the input after a panic.
         println!("{}", file.display());
         question::run(&bytes);
         let took = rt::now().since(began).as_millis();

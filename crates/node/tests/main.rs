@@ -1,16 +1,16 @@
-//! All tests of this crate's outside, in one executable: each of its own would be linked with everything once more.
+//! The crate's integration tests, in one executable so that they are linked only once.
 mod addresses;
 mod agent;
 mod corpus;
-mod exam;
-mod ground;
+mod dns;
 mod isolation;
-mod lab;
-mod names;
 mod network;
 #[path = "../../../fuzz/src/targets/question.rs"]
 mod question;
 mod registry;
 mod routes;
+mod runtime_contract;
+mod runtime_fixture;
 mod services;
 mod streams;
+mod test_network;

@@ -1,17 +1,17 @@
-//! The exam that every network of pods must pass: the built-in one, and that of containerd by Debian's CNI plug-ins. Whatever is done is done by
-//! an agent that has just started, so only what stands on the machine counts. It needs root, nft and ip.
+//! The contract test of pod networks: the built-in one, and containerd with Debian's CNI plug-ins. Each step uses a new
+//! agent, so only state on the host carries over. Needs root, nft and ip.
 use crate::addresses::{self, Addresses};
-use crate::ground::containerd::Containerd;
-use crate::lab::place::{Place, able, must};
-use crate::lab::{NODE, STRANGER, ask_tcp, listen, wait};
+use crate::runtime_fixture::containerd::Containerd;
+use crate::test_network::netns::{NetworkNamespace, is_supported, must};
+use crate::test_network::{EXTERNAL, NODE, ask_tcp, listen, wait};
 use node::network::PodNetwork as _;
-use node::network::address::Range;
+use node::network::address::Cidr;
 use node::network::bridge::Bridge;
 use node::network::cni::Cni;
-use node::network::routes::{NoRoutes, Reach, Routes as _};
+use node::network::routes::{DesiredRoutes, NoRoutes, Routes as _};
 use node::runtime::cri::Cri;
 use node::runtime::{HostPort, Runtime as _, SandboxSpec};
-use node::service::Services as _;
+use node::service::ServiceProxy as _;
 use node::service::nftables::Nftables;
 use serde_json::json;
 use std::fs::File;
@@ -19,43 +19,43 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
-/// Room for five pods.
+/// Has five pod addresses.
 const RANGE: &str = "10.244.202.0/29";
 const GATEWAY: &str = "10.244.202.1";
 const CLUSTER: &str = "10.96.0.10";
 
-/// One machine and a stranger beside it.
+/// A node and an external host.
 struct Host {
-    /// First, for it is to end while its files are there.
+    /// The first field, so that it is dropped before its directory.
     containerd: Option<Containerd>,
     dir: tempfile::TempDir,
     range: &'static str,
-    node: Place,
-    outside: Place,
+    node: NetworkNamespace,
+    outside: NetworkNamespace,
     pods: Vec<Pod>,
 }
 
 struct Pod {
     id: String,
     ip: String,
-    place: Place,
+    namespace: NetworkNamespace,
 }
 
 impl Host {
     fn new() -> Self {
-        let (node, outside) = (Place::new(), Place::new());
+        let (node, outside) = (NetworkNamespace::new(), NetworkNamespace::new());
         node.run(|| {
             must("ip link set lo up");
             must(&format!("ip link add out type veth peer name eth0 netns {}", outside.path()));
             must(&format!("ip address add {NODE}/24 dev out"));
             must("ip link set out up");
             listen("node");
-            // A switch of this namespace alone. A kernel without br_netfilter has none.
+            // The sysctl applies only to this namespace, and exists only with br_netfilter.
             let _ = std::fs::write("/proc/sys/net/bridge/bridge-nf-call-iptables", "1");
         });
         outside.run(|| {
             must("ip link set lo up");
-            must(&format!("ip address add {STRANGER}/24 dev eth0"));
+            must(&format!("ip address add {EXTERNAL}/24 dev eth0"));
             must("ip link set eth0 up");
         });
         let dir = tempfile::tempdir().expect("a directory");
@@ -63,17 +63,17 @@ impl Host {
     }
 
     fn bridge(&self) -> Bridge {
-        let bridge = Bridge::new(self.dir.path(), &format!("exam{}", std::process::id()), "exam");
-        bridge.set_range(self.range).expect("a range");
+        let bridge = Bridge::new(self.dir.path(), &format!("test{}", std::process::id()), "test");
+        bridge.set_pod_cidr(self.range).expect("a range");
         bridge
     }
 
-    /// One more pod, which answers with its name.
+    /// Adds a pod that replies with its name.
     fn start(&mut self, name: &str, ports: Vec<HostPort>) {
         let uid = format!("network-{}-{name}", std::process::id());
         let spec = SandboxSpec {
             log_dir: self.dir.path().join("logs").join(&uid),
-            cgroup: format!("exam-{}/besteffort/pod{uid}", std::process::id()),
+            cgroup: format!("test-{}/besteffort/pod{uid}", std::process::id()),
             name: name.into(),
             namespace: "default".into(),
             hostname: name.into(),
@@ -89,14 +89,14 @@ impl Host {
             }
             Some(containerd) => self.node.run(|| wait(self.sandbox(containerd, spec))),
         };
-        let place = Place::of(File::open(netns).expect("the pod's namespace"));
-        place.run(|| listen(name));
-        self.pods.push(Pod { id, ip, place });
+        let namespace = NetworkNamespace::of(File::open(netns).expect("the pod's namespace"));
+        namespace.run(|| listen(name));
+        self.pods.push(Pod { id, ip, namespace });
     }
 
-    /// Into sysfs the network writes it too, but that shows the namespace of the machine only.
+    /// Enables hairpin mode with `ip`, because sysfs shows only the machine's own namespace.
     fn hairpin(&self) {
-        let links = Command::new("ip").args(["-o", "link", "show", "master", "exam"]).output().expect("runs");
+        let links = Command::new("ip").args(["-o", "link", "show", "master", "test"]).output().expect("runs");
         for link in String::from_utf8_lossy(&links.stdout).lines().filter_map(|line| line.split(['@', ' ']).nth(1)) {
             must(&format!("ip link set dev {link} type bridge_slave hairpin on"));
         }
@@ -105,8 +105,8 @@ impl Host {
     async fn sandbox(&self, containerd: &Containerd, spec: SandboxSpec) -> (String, PathBuf, String) {
         let runtime = Cri::open(&containerd.socket()).await.expect("containerd answers");
         let cni = Cni::new(runtime.cni.clone(), self.dir.path(), Arc::new(self.bridge()), Arc::new(NoRoutes));
-        cni.set_range(self.range).expect("a range");
-        let reach = Reach { own: Range::parse(self.range).ok(), others: Vec::new() };
+        cni.set_pod_cidr(self.range).expect("a range");
+        let reach = DesiredRoutes { own: Cidr::parse(self.range).ok(), others: Vec::new() };
         assert_eq!(cni.apply(&reach).await, Ok(None));
         let uid = spec.uid.clone();
         let id = runtime.run_sandbox(spec).await.expect("a sandbox");
@@ -127,16 +127,16 @@ impl Host {
         });
     }
 
-    /// Links of pods on the machine.
+    /// The number of pod links on the bridge.
     fn links(&self) -> usize {
-        let said = self.node.run(|| Command::new("ip").args(["-o", "link", "show", "master", "exam"]).output());
-        String::from_utf8_lossy(&said.expect("ip runs").stdout).lines().count()
+        let output = self.node.run(|| Command::new("ip").args(["-o", "link", "show", "master", "test"]).output());
+        String::from_utf8_lossy(&output.expect("ip runs").stdout).lines().count()
     }
 
-    /// The address by which pods send to the bridge, as the kernel writes it.
+    /// The bridge's MAC address.
     fn bridge_address(&self) -> String {
-        let said = self.node.run(|| Command::new("ip").args(["-brief", "link", "show", "exam"]).output());
-        String::from_utf8_lossy(&said.expect("ip runs").stdout).split_whitespace().nth(2).expect("an address").into()
+        let output = self.node.run(|| Command::new("ip").args(["-brief", "link", "show", "test"]).output());
+        String::from_utf8_lossy(&output.expect("ip runs").stdout).split_whitespace().nth(2).expect("an address").into()
     }
 }
 
@@ -152,31 +152,31 @@ impl Addresses for Host {
     }
 }
 
-fn examine(mut host: Host) {
+fn check_contract(mut host: Host) {
     host.start("one", Vec::new());
     host.start("two", Vec::new());
     let port = HostPort { host: 54_323, container: 8080, protocol: "tcp".into(), address: String::new() };
     host.start("three", vec![port]);
     let seen = |name: &str, by: &str| Ok((name.to_owned(), by.to_owned()));
     let [one, two, three] = [0, 1, 2].map(|index| host.pods[index].ip.clone());
-    let pod = |index: usize, ip: &str, port| host.pods[index].place.run(|| ask_tcp(ip, port));
+    let pod = |index: usize, ip: &str, port| host.pods[index].namespace.run(|| ask_tcp(ip, port));
     assert_eq!(pod(0, &two, 8080), seen("two", &one), "from pod to pod, seen as who it is");
     assert_eq!(pod(0, GATEWAY, 8080), seen("node", &one), "to the node's first address, where the name server is");
     assert_eq!(pod(0, NODE, 8080), seen("node", &one), "to the node");
     assert_eq!(host.node.run(|| ask_tcp(&one, 8080)), seen("one", GATEWAY), "from the node");
 
-    let services = Nftables::new(&format!("exam{}", std::process::id()), "here");
-    services.set_pod_ranges(&[Range::parse(RANGE).expect("a range")]);
-    let service = json!({"metadata": {"namespace": "exam", "name": "web"}, "spec": {"clusterIP": CLUSTER, "ports": [{"port": 80}]}});
+    let services = Nftables::new(&format!("test{}", std::process::id()), "here");
+    services.set_pod_ranges(&[Cidr::parse(RANGE).expect("a range")]);
+    let service = json!({"metadata": {"namespace": "test", "name": "web"}, "spec": {"clusterIP": CLUSTER, "ports": [{"port": 80}]}});
     let slice = json!({"addressType": "IPv4", "endpoints": [{"addresses": [one], "nodeName": "here"}], "ports": [{"port": 8080}],
-        "metadata": {"namespace": "exam", "name": "web", "labels": {"kubernetes.io/service-name": "web"}}});
+        "metadata": {"namespace": "test", "name": "web", "labels": {"kubernetes.io/service-name": "web"}}});
     host.node.run(|| wait(services.apply(&[service], &[slice]))).expect("applies");
     assert_eq!(pod(0, CLUSTER, 80), seen("one", GATEWAY), "to itself through a Service");
     assert_eq!(pod(1, CLUSTER, 80), seen("one", &two), "to another through a Service, seen as who it is");
 
-    assert_eq!(host.outside.run(|| ask_tcp(NODE, 54_323)), seen("three", STRANGER), "a host port shows who asks");
+    assert_eq!(host.outside.run(|| ask_tcp(NODE, 54_323)), seen("three", EXTERNAL), "a host port shows who asks");
     for index in [0, 2] {
-        // The plug-in `portmap` shows the node to whom another pod asks.
+        // The `portmap` plug-in masquerades connections from other pods, so only the name is compared.
         assert_eq!(pod(index, NODE, 54_323).map(|answer| answer.0), Ok("three".into()), "a host port from pod {index}");
     }
     for address in [NODE, "127.0.0.1"] {
@@ -185,12 +185,12 @@ fn examine(mut host: Host) {
     }
     host.stop(2);
     assert_eq!(host.outside.run(|| ask_tcp(NODE, 54_323)), Err("refused".into()), "a host port ends with its pod");
-    // More than there are addresses.
+    // Start enough pods that addresses must be reused.
     for turn in 0..5 {
         host.start(&format!("next-{turn}"), Vec::new());
         let next = host.pods[2].ip.clone();
         assert!(next != one && next != two && next != GATEWAY, "{next} is given twice");
-        assert_eq!(host.pods[2].place.run(|| ask_tcp(&one, 8080)), seen("one", &next));
+        assert_eq!(host.pods[2].namespace.run(|| ask_tcp(&one, 8080)), seen("one", &next));
         host.stop(2);
     }
     assert_eq!(host.links(), 2, "{three} and those after it are gone");
@@ -199,11 +199,11 @@ fn examine(mut host: Host) {
     host.stop(0);
     assert_eq!(host.links(), 0);
     assert_eq!(host.bridge_address(), address, "the bridge's address is not that of a pod's link");
-    // The node was deleted, and has other addresses now.
+    // The Node was recreated with another pod CIDR.
     host.range = "10.244.203.0/29";
-    host.start("anew", Vec::new());
+    host.start("new-cidr", Vec::new());
     assert_eq!(host.pods[0].ip, "10.244.203.2");
-    assert_eq!(host.node.run(|| ask_tcp("10.244.203.2", 8080)), Ok(("anew".into(), "10.244.203.1".into())));
+    assert_eq!(host.node.run(|| ask_tcp("10.244.203.2", 8080)), Ok(("new-cidr".into(), "10.244.203.1".into())));
     host.stop(0);
     addresses::check(&mut host);
     host.node.run(|| wait(host.bridge().purge()));
@@ -211,19 +211,19 @@ fn examine(mut host: Host) {
 
 #[test]
 fn builtin() {
-    if able() {
-        examine(Host::new());
+    if is_supported() {
+        check_contract(Host::new());
     }
 }
 
 #[test]
 fn containerd() {
-    if !able() {
+    if !is_supported() {
         return;
     }
     let host = Host::new();
     match host.node.run(|| wait(Containerd::start(host.dir.path(), false))) {
-        Ok(containerd) => examine(Host { containerd: Some(containerd), ..host }),
-        Err(why) => eprintln!("SKIPPED: because containerd {why}"),
+        Ok(containerd) => check_contract(Host { containerd: Some(containerd), ..host }),
+        Err(error) => eprintln!("SKIPPED: because containerd {error}"),
     }
 }

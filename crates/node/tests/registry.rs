@@ -1,8 +1,8 @@
-//! Pulls from registries as they are in companies: with names and passwords, behind mirrors, slow. The registry is a small server here.
+//! Pulls from private, mirrored and slow registries, which a small local server simulates.
 use node::image::digest_of;
-use node::image::endpoint::Endpoint;
+use node::image::endpoint::RegistryEndpoint;
 use node::image::registry::pull;
-use node::image::store::Images;
+use node::image::store::ImageStore;
 use node::runtime::{Credentials, RuntimeError};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ async fn answer(stream: TcpStream, content: Arc<BTreeMap<String, Vec<u8>>>, priv
     }
 }
 
-/// What a registry holds for one image `repository:1`.
+/// The registry's content for the image `repository:1`.
 fn image(repository: &str) -> BTreeMap<String, Vec<u8>> {
     let layer = vec![0_u8; 1_024];
     let config = json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}}).to_string().into_bytes();
@@ -65,8 +65,8 @@ fn image(repository: &str) -> BTreeMap<String, Vec<u8>> {
     ])
 }
 
-fn store(dir: &Path) -> Images {
-    Images::open(dir, Path::new("/none")).expect("opens")
+fn store(dir: &Path) -> ImageStore {
+    ImageStore::open(dir, Path::new("/none")).expect("opens")
 }
 
 #[tokio::test]
@@ -86,7 +86,7 @@ async fn a_mirror_is_asked_before_the_registry_itself() {
     let dir = tempfile::tempdir().expect("a directory");
     let (empty, mirror) = (registry(BTreeMap::new(), false).await, registry(image("hub/library/app"), false).await);
     let endpoints = [format!("docker.io=http://{empty}"), format!("docker.io=http://{mirror}/hub")];
-    let endpoints = endpoints.map(|text| text.parse::<Endpoint>().expect("an address"));
+    let endpoints = endpoints.map(|text| text.parse::<RegistryEndpoint>().expect("an address"));
     let images = Arc::new(store(dir.path()).with_endpoints(endpoints.to_vec()));
     assert_eq!(pull(&images, "app:1", None).await.map(|image| image.names), Ok(vec!["docker.io/library/app:1".into()]));
 }

@@ -1,14 +1,14 @@
-//! Pods of several machines, each a network namespace on one switch: who reaches whom, whom they see, and what is left. It needs root, nft
-//! and ip.
+//! Tests routing between nodes, each a network namespace on one switch: reachability, source addresses and cleanup.
+//! Needs root, nft and ip.
 #![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
-use crate::lab::place::{Place, able, must};
-use crate::lab::{Answer, ask_tcp, ask_udp, listen, thread, wait};
+use crate::test_network::netns::{NetworkNamespace, is_supported, must};
+use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
 use node::limits::ROUTES_SILENT;
 use node::network::PodNetwork as _;
-use node::network::address::Range;
+use node::network::address::Cidr;
 use node::network::bridge::Bridge;
-use node::network::kernel::{KernelRoutes, Means, mtu};
-use node::network::routes::{Reach, Route, Routes as _};
+use node::network::kernel::{KernelRoutes, RoutingMode, mtu};
+use node::network::routes::{DesiredRoutes, Route, Routes as _};
 use node::runtime::SandboxSpec;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -22,14 +22,14 @@ const LARGE: u64 = 1 << 20;
 struct Host {
     number: u8,
     dir: tempfile::TempDir,
-    place: Place,
+    namespace: NetworkNamespace,
     network: Bridge,
     routes: KernelRoutes,
-    pod: Option<Place>,
+    pod: Option<NetworkNamespace>,
 }
 
-fn range(number: u8) -> Range {
-    Range::parse(&format!("10.244.{number}.0/24")).expect("a range")
+fn range(number: u8) -> Cidr {
+    Cidr::parse(&format!("10.244.{number}.0/24")).expect("a range")
 }
 
 fn address(number: u8) -> String {
@@ -40,39 +40,39 @@ fn pod(number: u8) -> String {
     format!("10.244.{number}.2")
 }
 
-/// What a node is told of these others.
-fn reach(own: u8, others: &[u8]) -> Reach {
+/// The routes from node `own` to the others.
+fn reach(own: u8, others: &[u8]) -> DesiredRoutes {
     let others = others.iter().filter(|number| **number != own).map(|number| route(*number, *number));
-    Reach { own: Some(range(own)), others: others.collect() }
+    DesiredRoutes { own: Some(range(own)), others: others.collect() }
 }
 
 fn route(pods: u8, machine: u8) -> Route {
     Route { node: format!("n{pods}"), range: range(pods), address: address(machine).parse().expect("an address") }
 }
 
-fn routes(number: u8, means: Means) -> KernelRoutes {
+fn routes(number: u8, means: RoutingMode) -> KernelRoutes {
     KernelRoutes::new("test", &format!("agent{number}"), &address(number), means, Some("pods".into()))
 }
 
 impl Host {
-    fn new(switch: &Place, number: u8, means: Means) -> Self {
-        let (place, dir) = (Place::new(), tempfile::tempdir().expect("a directory"));
+    fn new(switch: &NetworkNamespace, number: u8, means: RoutingMode) -> Self {
+        let (namespace, dir) = (NetworkNamespace::new(), tempfile::tempdir().expect("a directory"));
         switch.run(|| {
-            must(&format!("ip link add h{number} type veth peer name eth0 netns {}", place.path()));
+            must(&format!("ip link add h{number} type veth peer name eth0 netns {}", namespace.path()));
             must(&format!("ip link set h{number} master lan up"));
         });
-        place.run(|| {
+        namespace.run(|| {
             must("ip link set lo up");
             must(&format!("ip address add {}/24 dev eth0", address(number)));
             must("ip link set eth0 up");
         });
-        let mtu = place.run(|| wait(mtu(&address(number), means)));
+        let mtu = namespace.run(|| wait(mtu(&address(number), means)));
         let network = Bridge::new(dir.path(), &format!("host{number}x{}", std::process::id()), "pods").with_mtu(mtu);
-        network.set_range(&range(number).to_string()).expect("a range");
-        let mut host = Self { number, dir, place, network, routes: routes(number, means), pod: None };
-        let attached = host.place.run(|| wait(host.network.attach("pod", &SandboxSpec::default()))).expect("a pod");
+        network.set_pod_cidr(&range(number).to_string()).expect("a range");
+        let mut host = Self { number, dir, namespace, network, routes: routes(number, means), pod: None };
+        let attached = host.namespace.run(|| wait(host.network.attach("pod", &SandboxSpec::default()))).expect("a pod");
         assert_eq!(attached.ips, [pod(number)]);
-        let inside = Place::of(File::open(attached.netns).expect("the pod's namespace"));
+        let inside = NetworkNamespace::of(File::open(attached.netns).expect("the pod's namespace"));
         inside.run(|| {
             listen(&format!("pod{number}"));
             let large = TcpListener::bind("0.0.0.0:9000").expect("a port");
@@ -86,8 +86,8 @@ impl Host {
         host
     }
 
-    fn apply(&self, reach: &Reach) -> Result<Option<String>, String> {
-        self.place.run(|| wait(self.routes.apply(reach)))
+    fn apply(&self, reach: &DesiredRoutes) -> Result<Option<String>, String> {
+        self.namespace.run(|| wait(self.routes.apply(reach)))
     }
 
     fn in_pod<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
@@ -95,16 +95,16 @@ impl Host {
     }
 
     fn ip(&self, words: &str) -> String {
-        let output = self.place.run(|| Command::new("ip").args(words.split(' ')).output()).expect("ip runs");
+        let output = self.namespace.run(|| Command::new("ip").args(words.split(' ')).output()).expect("ip runs");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// What the kernel's tables of links, addresses, neighbours and routes go through meanwhile.
+    /// Records changes to links, addresses, neighbors and routes while `body` runs.
     fn changes(&self, body: impl FnOnce()) -> String {
         let file = self.dir.path().join("changes");
         let out = File::create(&file).expect("a file");
         let words = ["-4", "monitor", "link", "address", "route"];
-        let monitor = self.place.run(|| Command::new("ip").args(words).stdout(Stdio::from(out)).spawn());
+        let monitor = self.namespace.run(|| Command::new("ip").args(words).stdout(Stdio::from(out)).spawn());
         let mut monitor = monitor.expect("ip runs");
         std::thread::sleep(Duration::from_millis(200));
         body();
@@ -116,15 +116,15 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        self.place.run(|| wait(self.network.purge()));
+        self.namespace.run(|| wait(self.network.purge()));
     }
 }
 
-fn hosts(count: u8, means: Means) -> Option<(Place, Vec<Host>)> {
-    if !able() {
+fn hosts(count: u8, means: RoutingMode) -> Option<(NetworkNamespace, Vec<Host>)> {
+    if !is_supported() {
         return None;
     }
-    let switch = Place::new();
+    let switch = NetworkNamespace::new();
     switch.run(|| {
         must("ip link add lan type bridge");
         must("ip link set lan up");
@@ -148,7 +148,7 @@ fn sees(name: u8, peer: &str) -> Answer {
     Ok((format!("pod{name}"), peer.to_owned()))
 }
 
-/// Each pod and each machine reaches the pods of the others, and is seen as who it is.
+/// Each pod and each node reaches the other nodes' pods without NAT.
 fn all_reach_all(hosts: &[Host]) {
     for from in hosts {
         for to in hosts.iter().filter(|to| to.number != from.number) {
@@ -156,7 +156,7 @@ fn all_reach_all(hosts: &[Host]) {
             assert_eq!(from.in_pod(|| ask_tcp(&ip, 8080)), sees(to.number, &pod(from.number)));
             assert_eq!(from.in_pod(|| ask_udp(&ip, 5353)), sees(to.number, &pod(from.number)));
             let own = range(from.number).gateway().to_string();
-            assert_eq!(from.place.run(|| ask_tcp(&ip, 8080)), sees(to.number, &own));
+            assert_eq!(from.namespace.run(|| ask_tcp(&ip, 8080)), sees(to.number, &own));
             assert_eq!(
                 from.in_pod(|| large(&ip)).expect("large packets pass"),
                 usize::try_from(LARGE).expect("a size")
@@ -167,28 +167,28 @@ fn all_reach_all(hosts: &[Host]) {
 
 #[test]
 fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
-    let Some((_switch, hosts)) = hosts(3, Means::Vxlan) else { return };
+    let Some((_switch, hosts)) = hosts(3, RoutingMode::Vxlan) else { return };
     all_reach_all(&hosts);
     let [one, two, three] = &hosts[..] else { panic!("three hosts") };
-    // Whoever is no pod sees the machine.
-    two.place.run(|| listen("machine2"));
+    // Traffic that leaves the pod network is masqueraded.
+    two.namespace.run(|| listen("machine2"));
     let seen = one.in_pod(|| ask_tcp(&address(2), 8080));
     assert_eq!(seen, Ok(("machine2".into(), address(1))));
-    // The same again, by an agent that knows nothing, changes nothing.
-    let again = routes(1, Means::Vxlan);
-    let changes = one.changes(|| assert_eq!(one.place.run(|| wait(again.apply(&reach(1, &[2, 3])))), Ok(None)));
+    // A restarted agent with the same routes changes nothing.
+    let again = routes(1, RoutingMode::Vxlan);
+    let changes = one.changes(|| assert_eq!(one.namespace.run(|| wait(again.apply(&reach(1, &[2, 3])))), Ok(None)));
     assert_eq!(changes, "");
-    // The third is gone for the first: neither reaches the other, whatever the third believes.
+    // Once the first node drops the third, neither reaches the other, even though the third keeps its route.
     assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
     assert!(one.in_pod(|| ask_tcp(&pod(3), 8080)).is_err() && three.in_pod(|| ask_tcp(&pod(1), 8080)).is_err());
     assert!(three.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok());
-    // Another machine has its pods now.
-    let moved = Reach { own: Some(range(1)), others: vec![route(2, 3), route(3, 2)] };
+    // The pod CIDRs move to other hosts.
+    let moved = DesiredRoutes { own: Some(range(1)), others: vec![route(2, 3), route(3, 2)] };
     assert_eq!(one.apply(&moved), Ok(None));
     assert!(one.ip("route").contains(&format!("10.244.2.0/24 via {}", address(3))), "{}", one.ip("route"));
     for host in &hosts {
-        host.place.run(|| wait(host.routes.remove())).expect("removes");
-        host.place.run(|| wait(host.routes.remove())).expect("nothing to remove is fine");
+        host.namespace.run(|| wait(host.routes.remove())).expect("removes");
+        host.namespace.run(|| wait(host.routes.remove())).expect("nothing to remove is fine");
         let left = host.ip("address") + &host.ip("route");
         assert!(!left.contains("ruv") && !left.contains("via") && !left.contains("/32"), "{left}");
     }
@@ -196,10 +196,10 @@ fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
 
 #[test]
 fn a_tunnel_that_is_blocked_is_found_and_a_machine_that_is_off_is_no_finding() {
-    let Some((_switch, hosts)) = hosts(2, Means::Vxlan) else { return };
+    let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
     let (one, two) = (&hosts[0], &hosts[1]);
     assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
-    two.place.run(|| {
+    two.namespace.run(|| {
         must("nft add table inet wall");
         must("nft add chain inet wall in { type filter hook input priority 0 ; }");
         must("nft add rule inet wall in udp dport 8472 drop");
@@ -208,29 +208,29 @@ fn a_tunnel_that_is_blocked_is_found_and_a_machine_that_is_off_is_no_finding() {
     std::thread::sleep(Duration::from_millis(ROUTES_SILENT));
     let found = one.apply(&reach(1, &[2])).expect("written").expect("something is wrong");
     assert!(found.contains("n2") && found.contains("8472/udp"), "{found}");
-    two.place.run(|| must("ip link set eth0 down"));
+    two.namespace.run(|| must("ip link set eth0 down"));
     assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
 }
 
 #[test]
 fn pods_reach_each_other_directly_where_the_network_lets_them() {
-    let Some((_switch, hosts)) = hosts(2, Means::Direct) else { return };
+    let Some((_switch, hosts)) = hosts(2, RoutingMode::Direct) else { return };
     all_reach_all(&hosts);
     assert!(!hosts[0].ip("link").contains("ruv"));
 }
 
 #[test]
 fn agents_of_one_machine_share_the_tunnel_and_leave_each_other_alone() {
-    let Some((_switch, hosts)) = hosts(2, Means::Vxlan) else { return };
+    let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
     let (one, two) = (&hosts[0], &hosts[1]);
     // A second agent on the first machine, without pods yet.
-    let second = KernelRoutes::new("test", "second", &address(1), Means::Vxlan, Some("others".into()));
-    let told = Reach { own: Some(range(9)), others: vec![route(1, 1), route(2, 2)] };
-    assert_eq!(one.place.run(|| wait(second.apply(&told))), Ok(None));
-    assert_eq!(one.apply(&Reach { own: Some(range(1)), others: vec![route(9, 1)] }), Ok(None));
+    let second = KernelRoutes::new("test", "second", &address(1), RoutingMode::Vxlan, Some("others".into()));
+    let desired = DesiredRoutes { own: Some(range(9)), others: vec![route(1, 1), route(2, 2)] };
+    assert_eq!(one.namespace.run(|| wait(second.apply(&desired))), Ok(None));
+    assert_eq!(one.apply(&DesiredRoutes { own: Some(range(1)), others: vec![route(9, 1)] }), Ok(None));
     assert!(one.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok(), "the second still knows the way");
     assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
-    one.place.run(|| wait(second.remove())).expect("removes");
+    one.namespace.run(|| wait(second.remove())).expect("removes");
     assert_eq!(one.in_pod(|| ask_tcp(&pod(2), 8080)), sees(2, &pod(1)));
     assert_eq!(two.in_pod(|| ask_tcp(&pod(1), 8080)), sees(1, &pod(2)));
 }

@@ -1,10 +1,10 @@
-//! The exam of services on a worker: real requests through virtual addresses and node ports to real listeners, in network
-//! namespaces made for it. It needs root, nft and ip; without them only what needs no root is examined. It leaves nothing.
+//! Tests the Service proxies with real requests to cluster IPs and node ports, in temporary network namespaces. Without
+//! root, nft and ip only the userspace proxy is tested.
 
-use crate::lab;
-use crate::lab::{Lab, answers, ask_tcp, ask_udp, count};
+use crate::test_network;
+use crate::test_network::{TestNetwork, answers, ask_tcp, ask_udp, count};
 use node::runtime::{HostPort, SandboxSpec};
-use node::service::Services as _;
+use node::service::ServiceProxy as _;
 use node::service::userspace::Userspace;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use std::time::Duration;
 const CLUSTER: &str = "10.96.0.10";
 
 fn service(name: &str, spec: Value) -> Value {
-    json!({"metadata": {"namespace": "exam", "name": name}, "spec": spec})
+    json!({"metadata": {"namespace": "test", "name": name}, "spec": spec})
 }
 
 /// Endpoints as `(address, node)`, all ready.
@@ -23,7 +23,7 @@ fn slice(name: &str, endpoints: &[(&str, &str)]) -> Value {
     let all: Vec<_> = endpoints.iter().map(|(ip, node)| json!({"addresses": [ip], "nodeName": node})).collect();
     json!({"addressType": "IPv4", "endpoints": all,
         "ports": [{"name": "http", "port": 8080, "protocol": "TCP"}, {"name": "dns", "port": 5353, "protocol": "UDP"}],
-        "metadata": {"namespace": "exam", "name": name, "labels": {"kubernetes.io/service-name": name}}})
+        "metadata": {"namespace": "test", "name": name, "labels": {"kubernetes.io/service-name": name}}})
 }
 
 fn spec(address: &str, extra: Value) -> Value {
@@ -37,97 +37,100 @@ fn spec(address: &str, extra: Value) -> Value {
 
 #[test]
 fn connections_are_spread_over_the_endpoints_and_follow_them() {
-    let Some(lab) = Lab::open(3) else { return };
+    let Some(net) = TestNetwork::open(3) else { return };
     let services = [service("web", spec(CLUSTER, json!({})))];
-    let [one, two, three] = [0, 1, 2].map(|index| lab.pod(index));
+    let [one, two, three] = [0, 1, 2].map(|index| net.pod(index));
     let all = [slice("web", &[(&one, "here"), (&two, "here"), (&three, "here")])];
-    lab.apply(&services, &all);
-    // From a pod, through the cluster address: spread, and seen as who it is.
-    let found = answers(60, || lab.in_pod(0, || ask_tcp(CLUSTER, 80)));
+    net.apply(&services, &all);
+    // From a pod to the cluster IP: balanced, with the source address preserved.
+    let found = answers(60, || net.in_pod(0, || ask_tcp(CLUSTER, 80)));
     assert!(found.len() == 3 && found.values().all(|times| *times >= 6), "{found:?}");
-    let found = answers(30, || lab.in_pod(0, || ask_udp(CLUSTER, 53)));
+    let found = answers(30, || net.in_pod(0, || ask_udp(CLUSTER, 53)));
     assert!(found.len() == 3, "{found:?}");
-    let seen = lab.in_pod(1, || count(40, || ask_tcp(CLUSTER, 80).map(|answer| answer.1)));
+    let seen = net.in_pod(1, || count(40, || ask_tcp(CLUSTER, 80).map(|answer| answer.1)));
     assert!(
         seen.contains_key(&two) && seen.contains_key("10.244.201.1") && seen.len() == 2,
         "others see the pod, itself sees the gateway: {seen:?}"
     );
-    // From the node itself, and from a stranger through the node port.
-    let found = answers(40, || lab.in_node(|| ask_tcp(CLUSTER, 80)));
+    // From the node itself, and from an external host through the node port.
+    let found = answers(40, || net.in_node(|| ask_tcp(CLUSTER, 80)));
     assert_eq!(found.len(), 3, "{found:?}");
-    let found = answers(60, || lab.outside(|| ask_tcp(lab::NODE, 30080)));
+    let found = answers(60, || net.outside(|| ask_tcp(test_network::NODE, 30080)));
     assert!(found.len() == 3 && found.values().all(|times| *times >= 6), "{found:?}");
-    let found = answers(30, || lab.outside(|| ask_udp(lab::NODE, 30053)));
+    let found = answers(30, || net.outside(|| ask_udp(test_network::NODE, 30053)));
     assert_eq!(found.len(), 3, "{found:?}");
-    let found = answers(30, || lab.in_pod(2, || ask_tcp(lab::NODE, 30080)));
+    let found = answers(30, || net.in_pod(2, || ask_tcp(test_network::NODE, 30080)));
     assert_eq!(found.len(), 3, "{found:?}");
-    // Other endpoints: nobody is led to the old ones, not even a flow that was already there.
-    lab.apply(&services, &[slice("web", &[(&two, "here")])]);
-    let socket = lab.in_pod(0, || lab::udp(CLUSTER, 53));
-    assert_eq!(lab::again(&socket).map(|answer| answer.0), Ok("pod-1".into()));
+    // After an endpoint change, even existing UDP flows leave the old endpoints.
+    net.apply(&services, &[slice("web", &[(&two, "here")])]);
+    let socket = net.in_pod(0, || test_network::udp(CLUSTER, 53));
+    assert_eq!(test_network::again(&socket).map(|answer| answer.0), Ok("pod-1".into()));
     let mut draining = slice("web", &[(&two, "here"), (&three, "here")]);
     draining["endpoints"][0]["conditions"] = json!({"ready": false, "serving": true, "terminating": true});
-    lab.apply(&services, &[draining.clone()]);
-    assert_eq!(answers(20, || lab.in_pod(0, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-2"]);
-    if lab::has("conntrack") {
-        assert_eq!(lab::again(&socket).map(|answer| answer.0), Ok("pod-2".into()));
+    net.apply(&services, &[draining.clone()]);
+    assert_eq!(answers(20, || net.in_pod(0, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-2"]);
+    if test_network::has("conntrack") {
+        assert_eq!(test_network::again(&socket).map(|answer| answer.0), Ok("pod-2".into()));
     }
-    // Of those that are ready none is left: the one that is going still answers.
+    // Without ready endpoints, the terminating one still serves.
     draining["endpoints"][1]["conditions"] = json!({"ready": false, "serving": false});
-    lab.apply(&services, &[draining]);
-    assert_eq!(answers(10, || lab.outside(|| ask_tcp(lab::NODE, 30080))).into_keys().collect::<Vec<_>>(), ["pod-1"]);
+    net.apply(&services, &[draining]);
+    assert_eq!(
+        answers(10, || net.outside(|| ask_tcp(test_network::NODE, 30080))).into_keys().collect::<Vec<_>>(),
+        ["pod-1"]
+    );
 }
 
 #[test]
-fn where_nobody_answers_it_is_said_at_once() {
-    let Some(lab) = Lab::open(1) else { return };
-    let one = lab.pod(0);
+fn a_service_without_endpoints_rejects_at_once() {
+    let Some(net) = TestNetwork::open(1) else { return };
+    let one = net.pod(0);
     let services = [service("web", spec(CLUSTER, json!({"externalIPs": ["192.0.2.77"]})))];
-    lab.apply(&services, &[]);
+    net.apply(&services, &[]);
     let refused =
         |what: &str, answer: Result<(String, String), String>| assert_eq!(answer, Err("refused".into()), "{what}");
     let start = rt::now();
-    refused("tcp from a pod", lab.in_pod(0, || ask_tcp(CLUSTER, 80)));
-    refused("tcp from the node", lab.in_node(|| ask_tcp(CLUSTER, 80)));
-    refused("tcp from outside", lab.outside(|| ask_tcp(lab::NODE, 30080)));
-    refused("tcp to an external address", lab.outside(|| ask_tcp("192.0.2.77", 80)));
-    refused("udp from a pod", lab.in_pod(0, || ask_udp(CLUSTER, 53)));
-    refused("udp from the node", lab.in_node(|| ask_udp(CLUSTER, 53)));
-    refused("udp from outside", lab.outside(|| ask_udp(lab::NODE, 30053)));
+    refused("tcp from a pod", net.in_pod(0, || ask_tcp(CLUSTER, 80)));
+    refused("tcp from the node", net.in_node(|| ask_tcp(CLUSTER, 80)));
+    refused("tcp from outside", net.outside(|| ask_tcp(test_network::NODE, 30080)));
+    refused("tcp to an external address", net.outside(|| ask_tcp("192.0.2.77", 80)));
+    refused("udp from a pod", net.in_pod(0, || ask_udp(CLUSTER, 53)));
+    refused("udp from the node", net.in_node(|| ask_udp(CLUSTER, 53)));
+    refused("udp from outside", net.outside(|| ask_udp(test_network::NODE, 30053)));
     assert!(rt::now().since(start) < Duration::from_secs(2), "at once");
-    lab.apply(&services, &[slice("web", &[(&one, "here")])]);
-    assert!(lab.in_pod(0, || ask_tcp(CLUSTER, 80)).is_ok(), "a pod reaches itself");
-    assert!(lab.in_pod(0, || ask_udp(CLUSTER, 53)).is_ok(), "a pod reaches itself");
-    assert!(lab.outside(|| ask_tcp("192.0.2.77", 80)).is_ok());
-    refused("a port that the service has not", lab.in_pod(0, || ask_tcp(CLUSTER, 81)));
-    lab.apply(&[], &[]);
-    assert!(lab.outside(|| ask_tcp(lab::NODE, 30080)).is_err());
+    net.apply(&services, &[slice("web", &[(&one, "here")])]);
+    assert!(net.in_pod(0, || ask_tcp(CLUSTER, 80)).is_ok(), "a pod reaches itself");
+    assert!(net.in_pod(0, || ask_udp(CLUSTER, 53)).is_ok(), "a pod reaches itself");
+    assert!(net.outside(|| ask_tcp("192.0.2.77", 80)).is_ok());
+    refused("a port that the service has not", net.in_pod(0, || ask_tcp(CLUSTER, 81)));
+    net.apply(&[], &[]);
+    assert!(net.outside(|| ask_tcp(test_network::NODE, 30080)).is_err());
 }
 
 #[test]
 fn policies_affinity_and_ranges_are_kept() {
-    let Some(lab) = Lab::open(3) else { return };
-    let [one, two, three] = [0, 1, 2].map(|index| lab.pod(index));
+    let Some(net) = TestNetwork::open(3) else { return };
+    let [one, two, three] = [0, 1, 2].map(|index| net.pod(index));
     let local = service("web", spec(CLUSTER, json!({"externalTrafficPolicy": "Local"})));
-    lab.apply(std::slice::from_ref(&local), &[slice("web", &[(&one, "here"), (&two, "there")])]);
-    let found = lab.outside(|| count(20, || ask_tcp(lab::NODE, 30080)));
-    let expected = BTreeMap::from([(("pod-0".to_owned(), lab::STRANGER.to_owned()), 20)]);
+    net.apply(std::slice::from_ref(&local), &[slice("web", &[(&one, "here"), (&two, "there")])]);
+    let found = net.outside(|| count(20, || ask_tcp(test_network::NODE, 30080)));
+    let expected = BTreeMap::from([(("pod-0".to_owned(), test_network::EXTERNAL.to_owned()), 20)]);
     assert_eq!(found, expected, "only the one here, and it sees who asks");
-    assert_eq!(answers(30, || lab.in_node(|| ask_tcp(lab::NODE, 30080))).len(), 2);
-    assert_eq!(answers(30, || lab.in_pod(2, || ask_tcp(lab::NODE, 30080))).len(), 2);
-    lab.apply(&[local], &[slice("web", &[(&two, "there")])]);
-    assert_eq!(lab.outside(|| ask_tcp(lab::NODE, 30080)), Err("silence".into()));
-    // A client stays with its endpoint, also when others come, and until it goes.
+    assert_eq!(answers(30, || net.in_node(|| ask_tcp(test_network::NODE, 30080))).len(), 2);
+    assert_eq!(answers(30, || net.in_pod(2, || ask_tcp(test_network::NODE, 30080))).len(), 2);
+    net.apply(&[local], &[slice("web", &[(&two, "there")])]);
+    assert_eq!(net.outside(|| ask_tcp(test_network::NODE, 30080)), Err("silence".into()));
+    // A client stays with its endpoint until that is removed, even when others are added.
     let sticky = [service("web", spec(CLUSTER, json!({"sessionAffinity": "ClientIP"})))];
-    lab.apply(&sticky, &[slice("web", &[(&one, "here"), (&two, "here")])]);
-    let first = answers(20, || lab.in_pod(2, || ask_tcp(CLUSTER, 80)));
+    net.apply(&sticky, &[slice("web", &[(&one, "here"), (&two, "here")])]);
+    let first = answers(20, || net.in_pod(2, || ask_tcp(CLUSTER, 80)));
     assert_eq!(first.len(), 1, "{first:?}");
-    lab.apply(&sticky, &[slice("web", &[(&one, "here"), (&two, "here"), (&three, "here")])]);
-    assert_eq!(answers(20, || lab.in_pod(2, || ask_tcp(CLUSTER, 80))), first);
+    net.apply(&sticky, &[slice("web", &[(&one, "here"), (&two, "here"), (&three, "here")])]);
+    assert_eq!(answers(20, || net.in_pod(2, || ask_tcp(CLUSTER, 80))), first);
     let other = if first.contains_key("pod-0") { (&two, "pod-1") } else { (&one, "pod-0") };
-    lab.apply(&sticky, &[slice("web", &[(other.0, "here")])]);
-    assert_eq!(answers(20, || lab.in_pod(2, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), [other.1]);
-    // A balancer's address, for everybody and then only for others.
+    net.apply(&sticky, &[slice("web", &[(other.0, "here")])]);
+    assert_eq!(answers(20, || net.in_pod(2, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), [other.1]);
+    // A load balancer address, first open to all and then restricted to other sources.
     let balanced = |ranges: Value| {
         let extra = json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ranges});
         let mut service = service("web", spec(CLUSTER, extra));
@@ -136,33 +139,33 @@ fn policies_affinity_and_ranges_are_kept() {
     };
     let slices = [slice("web", &[(&one, "here")])];
     for (ranges, open) in [(json!([]), true), (json!(["198.51.100.0/24"]), false), (json!(["192.0.2.200/24"]), true)] {
-        lab.apply(&balanced(ranges.clone()), &slices);
-        assert_eq!(lab.outside(|| ask_tcp("192.0.2.88", 80)).is_ok(), open, "{ranges}");
+        net.apply(&balanced(ranges.clone()), &slices);
+        assert_eq!(net.outside(|| ask_tcp("192.0.2.88", 80)).is_ok(), open, "{ranges}");
     }
 }
 
 #[test]
 fn rules_that_were_taken_away_come_back_and_nothing_stays() {
-    let Some(lab) = Lab::open(2) else { return };
-    let [one, two] = [0, 1].map(|index| lab.pod(index));
+    let Some(net) = TestNetwork::open(2) else { return };
+    let [one, two] = [0, 1].map(|index| net.pod(index));
     let services = [service("web", spec(CLUSTER, json!({})))];
-    lab.apply(&services, &[slice("web", &[(&one, "here")])]);
-    lab.nft(&["flush", "ruleset"]);
-    lab.apply(&services, &[slice("web", &[(&two, "here")])]);
-    assert_eq!(answers(10, || lab.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-1"]);
-    // Where the bridge does not show its packets to the rules, pods on one bridge still reach each other.
-    lab.hide_bridge();
-    lab.apply(&services, &[slice("web", &[(&one, "here"), (&two, "here")])]);
-    let found = answers(30, || lab.in_pod(0, || ask_tcp(CLUSTER, 80)));
+    net.apply(&services, &[slice("web", &[(&one, "here")])]);
+    net.nft(&["flush", "ruleset"]);
+    net.apply(&services, &[slice("web", &[(&two, "here")])]);
+    assert_eq!(answers(10, || net.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-1"]);
+    // Pods on one bridge reach each other even if bridged traffic bypasses netfilter.
+    net.hide_bridge();
+    net.apply(&services, &[slice("web", &[(&one, "here"), (&two, "here")])]);
+    let found = answers(30, || net.in_pod(0, || ask_tcp(CLUSTER, 80)));
     assert_eq!(found.len(), 2, "{found:?}");
-    // So many endpoints that a map chooses, and back.
+    // Enough endpoints to switch from rules to a map, and back.
     let crowd: Vec<String> = (100..140).map(|last| format!("10.244.201.{last}")).collect();
     let crowd: Vec<(&str, &str)> =
         crowd.iter().map(|ip| (ip.as_str(), "here")).chain([(one.as_str(), "here")]).collect();
-    lab.apply(&services, &[slice("web", &crowd)]);
-    assert!(lab.nft(&["list", "ruleset"]).contains("numgen random mod 41 vmap"));
-    lab.apply(&services, &[slice("web", &[(&two, "here")])]);
-    assert_eq!(answers(5, || lab.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-1"]);
+    net.apply(&services, &[slice("web", &crowd)]);
+    assert!(net.nft(&["list", "ruleset"]).contains("numgen random mod 41 vmap"));
+    net.apply(&services, &[slice("web", &[(&two, "here")])]);
+    assert_eq!(answers(5, || net.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-1"]);
     // Many services in one transaction, then one change.
     let many: Vec<_> = (0..300)
         .map(|n| {
@@ -175,50 +178,55 @@ fn rules_that_were_taken_away_come_back_and_nothing_stays() {
         })
         .collect();
     let mut slices: Vec<_> = (0..300).map(|n| slice(&format!("s{n}"), &[(&one, "here")])).collect();
-    lab.apply(&many, &slices);
+    net.apply(&many, &slices);
     slices[7] = slice("s7", &[(&two, "here")]);
-    lab.apply(&many, &slices);
-    assert_eq!(lab.in_pod(0, || ask_tcp("10.96.1.8", 80)).map(|answer| answer.0), Ok("pod-1".into()));
-    assert_eq!(lab.in_pod(1, || ask_tcp("10.96.2.50", 80)).map(|answer| answer.0), Ok("pod-0".into()));
-    assert!(lab.nft(&["list", "tables"]).contains("rutter_services_exam"));
-    lab.remove();
-    assert!(!lab.nft(&["list", "tables"]).contains("rutter_services"));
-    lab.remove();
-    assert!(lab.outside(|| ask_tcp(lab::NODE, 30080)).is_err());
+    net.apply(&many, &slices);
+    assert_eq!(net.in_pod(0, || ask_tcp("10.96.1.8", 80)).map(|answer| answer.0), Ok("pod-1".into()));
+    assert_eq!(net.in_pod(1, || ask_tcp("10.96.2.50", 80)).map(|answer| answer.0), Ok("pod-0".into()));
+    assert!(net.nft(&["list", "tables"]).contains("rutter_services_test"));
+    net.remove();
+    assert!(!net.nft(&["list", "tables"]).contains("rutter_services"));
+    net.remove();
+    assert!(net.outside(|| ask_tcp(test_network::NODE, 30080)).is_err());
 }
 
 #[test]
 fn host_ports_are_open_on_their_own_address_only() {
-    let Some(mut lab) = Lab::open(0) else { return };
+    let Some(mut net) = TestNetwork::open(0) else { return };
     let ports = |address: &str, protocol: &str, container| {
         let port = HostPort { host: 54_323, container, protocol: protocol.into(), address: address.into() };
         SandboxSpec { ports: vec![port], ..SandboxSpec::default() }
     };
-    lab.start(&ports("127.0.0.1", "tcp", 8080));
-    lab.start(&ports(lab::NODE, "tcp", 8080));
-    lab.start(&ports(lab::NODE, "udp", 5353));
-    let name = |answer: lab::Answer| answer.map(|answer| answer.0);
-    assert_eq!(name(lab.in_node(|| ask_tcp("127.0.0.1", 54_323))), Ok("pod-0".into()));
-    assert_eq!(name(lab.in_node(|| ask_tcp(lab::NODE, 54_323))), Ok("pod-1".into()));
-    assert_eq!(lab.outside(|| ask_tcp(lab::NODE, 54_323)), Ok(("pod-1".into(), lab::STRANGER.into())));
-    assert_eq!(name(lab.in_pod(0, || ask_tcp(lab::NODE, 54_323))), Ok("pod-1".into()));
-    assert_eq!(name(lab.in_pod(1, || ask_tcp(lab::NODE, 54_323))), Ok("pod-1".into()), "a pod reaches itself");
-    assert_eq!(name(lab.in_node(|| ask_udp(lab::NODE, 54_323))), Ok("pod-2".into()));
-    // A reload of the machine's own rules takes all others away.
-    lab.apply(&[service("web", spec(CLUSTER, json!({})))], &[slice("web", &[(&lab.pod(1), "here")])]);
-    lab.nft(&["flush", "ruleset"]);
-    assert!(lab.outside(|| ask_tcp(lab::NODE, 54_323)).is_err() && lab.in_pod(0, || ask_tcp(CLUSTER, 80)).is_err());
-    lab.restore();
-    assert_eq!(name(lab.outside(|| ask_tcp(lab::NODE, 54_323))), Ok("pod-1".into()));
-    assert_eq!(name(lab.in_pod(0, || ask_tcp(CLUSTER, 80))), Ok("pod-1".into()));
+    net.start(&ports("127.0.0.1", "tcp", 8080));
+    net.start(&ports(test_network::NODE, "tcp", 8080));
+    net.start(&ports(test_network::NODE, "udp", 5353));
+    let name = |answer: test_network::Answer| answer.map(|answer| answer.0);
+    assert_eq!(name(net.in_node(|| ask_tcp("127.0.0.1", 54_323))), Ok("pod-0".into()));
+    assert_eq!(name(net.in_node(|| ask_tcp(test_network::NODE, 54_323))), Ok("pod-1".into()));
+    assert_eq!(
+        net.outside(|| ask_tcp(test_network::NODE, 54_323)),
+        Ok(("pod-1".into(), test_network::EXTERNAL.into()))
+    );
+    assert_eq!(name(net.in_pod(0, || ask_tcp(test_network::NODE, 54_323))), Ok("pod-1".into()));
+    assert_eq!(name(net.in_pod(1, || ask_tcp(test_network::NODE, 54_323))), Ok("pod-1".into()), "a pod reaches itself");
+    assert_eq!(name(net.in_node(|| ask_udp(test_network::NODE, 54_323))), Ok("pod-2".into()));
+    // A reload of the host's nftables rules deletes all tables.
+    net.apply(&[service("web", spec(CLUSTER, json!({})))], &[slice("web", &[(&net.pod(1), "here")])]);
+    net.nft(&["flush", "ruleset"]);
+    assert!(
+        net.outside(|| ask_tcp(test_network::NODE, 54_323)).is_err() && net.in_pod(0, || ask_tcp(CLUSTER, 80)).is_err()
+    );
+    net.restore();
+    assert_eq!(name(net.outside(|| ask_tcp(test_network::NODE, 54_323))), Ok("pod-1".into()));
+    assert_eq!(name(net.in_pod(0, || ask_tcp(CLUSTER, 80))), Ok("pod-1".into()));
     for index in 0..3 {
-        lab.stop(index);
+        net.stop(index);
     }
-    assert_eq!(lab.in_node(|| ask_tcp("127.0.0.1", 54_323)), Err("refused".into()));
-    assert!(!lab.nft(&["list", "ruleset"]).contains("54323"));
-    lab.start(&ports("", "tcp", 8080));
-    for address in ["127.0.0.1", lab::NODE] {
-        assert_eq!(name(lab.in_node(|| ask_tcp(address, 54_323))), Ok("pod-3".into()), "no address means all");
+    assert_eq!(net.in_node(|| ask_tcp("127.0.0.1", 54_323)), Err("refused".into()));
+    assert!(!net.nft(&["list", "ruleset"]).contains("54323"));
+    net.start(&ports("", "tcp", 8080));
+    for address in ["127.0.0.1", test_network::NODE] {
+        assert_eq!(name(net.in_node(|| ask_tcp(address, 54_323))), Ok("pod-3".into()), "no address means all");
     }
 }
 
@@ -226,7 +234,7 @@ fn host_ports_are_open_on_their_own_address_only() {
 fn listener(name: &'static str) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("an address").port();
-    lab::thread(move || {
+    test_network::thread(move || {
         for stream in listener.incoming().flatten() {
             let mut stream = stream;
             let _ = stream.write_all(name.as_bytes());
@@ -237,9 +245,9 @@ fn listener(name: &'static str) -> u16 {
 
 fn greeting(port: u16) -> Result<String, String> {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2)).map_err(|why| why.to_string())?;
+    let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2)).map_err(|error| error.to_string())?;
     let mut text = String::new();
-    stream.read_to_string(&mut text).map_err(|why| why.to_string())?;
+    stream.read_to_string(&mut text).map_err(|error| error.to_string())?;
     Ok(text)
 }
 
@@ -252,7 +260,7 @@ async fn without_root_node_ports_lead_to_endpoints_in_turn() {
     let through = |ports: &[u16]| {
         let slices = ports.iter().map(|port| {
             json!({"addressType": "IPv4", "ports": [{"port": port}], "endpoints": [{"addresses": ["127.0.0.1"]}],
-                "metadata": {"namespace": "exam", "labels": {"kubernetes.io/service-name": "web"}}})
+                "metadata": {"namespace": "test", "labels": {"kubernetes.io/service-name": "web"}}})
         });
         slices.collect::<Vec<_>>()
     };
@@ -265,7 +273,7 @@ async fn without_root_node_ports_lead_to_endpoints_in_turn() {
         *found.entry(ask().await.expect("an answer")).or_insert(0) += 1;
     }
     assert_eq!(found, BTreeMap::from([("a".to_owned(), 5), ("b".to_owned(), 5)]));
-    // One that does not answer is passed over.
+    // An unreachable endpoint is skipped.
     let silent = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port").port();
     services.apply(&objects, &through(&[silent, ports[1]])).await.expect("applies");
     for _ in 0..4 {
@@ -278,7 +286,7 @@ async fn without_root_node_ports_lead_to_endpoints_in_turn() {
     services.remove().await.expect("removes");
     assert!(ask().await.is_err());
     let taken = TcpListener::bind(("127.0.0.1", free)).expect("the port is free again");
-    let why = services.apply(&objects, &through(&ports)).await.expect_err("the port is taken");
-    assert!(why.contains(&free.to_string()), "{why}");
+    let error = services.apply(&objects, &through(&ports)).await.expect_err("the port is taken");
+    assert!(error.contains(&free.to_string()), "{error}");
     drop(taken);
 }

@@ -1,15 +1,15 @@
-//! Streams of a member, over a session in memory: against a runtime that only pretends but writes real log files, and against
-//! a real shim where this machine has a busybox.
+//! Tests streams over an in-memory session: against a fake runtime with real log files, and against a real shim if
+//! busybox is installed.
 
-use crate::ground;
+use crate::runtime_fixture;
 use link::memory::pair;
 use link::message::{ExecExit, NodeStream, StreamReply};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use node::pod::resources::Limits;
 use node::runtime::{
-    About, Answer, BoxDuplex, ContainerSpec, ContainerView, Credentials, End, ExecSpec, ImageInfo, Runtime,
-    RuntimeError, SandboxSpec, SandboxView,
+    BoxDuplex, ContainerExit, ContainerSpec, ContainerView, Credentials, ExecSpec, ImageInfo, Runtime, RuntimeError,
+    RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
 use node::shim::protocol::{frame, take_frame};
 use std::io::Write as _;
@@ -19,14 +19,14 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// Lists what it is told to list; the pod's side of every exec, attach and forward is handed to `talk`.
-struct Pretended {
+/// Lists the given sandboxes, and passes the pod's side of each exec, attach and port-forward to `talk`.
+struct FakeRuntime {
     views: Mutex<Vec<SandboxView>>,
     talk: fn(String, DuplexStream),
 }
 
-impl Pretended {
-    fn opened(&self, what: String) -> Answer<'_, BoxDuplex> {
+impl FakeRuntime {
+    fn opened(&self, what: String) -> RuntimeFuture<'_, BoxDuplex> {
         if what.contains("refuse") {
             return Box::pin(async { Err(RuntimeError::Failed("it cannot".into())) });
         }
@@ -36,58 +36,58 @@ impl Pretended {
     }
 }
 
-fn not_here<'a, T: Send + 'a>() -> Answer<'a, T> {
+fn not_here<'a, T: Send + 'a>() -> RuntimeFuture<'a, T> {
     Box::pin(async { Err(RuntimeError::Failed("not pretended".into())) })
 }
 
-impl Runtime for Pretended {
-    fn about(&self) -> About {
-        About::default()
+impl Runtime for FakeRuntime {
+    fn info(&self) -> RuntimeInfo {
+        RuntimeInfo::default()
     }
-    fn image<'a>(&'a self, _: &'a str) -> Answer<'a, Option<ImageInfo>> {
+    fn image<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
         not_here()
     }
-    fn images(&self) -> Answer<'_, Vec<ImageInfo>> {
+    fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>> {
         not_here()
     }
-    fn pull<'a>(&'a self, _: &'a str, _: Option<Credentials>) -> Answer<'a, ImageInfo> {
+    fn pull<'a>(&'a self, _: &'a str, _: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo> {
         not_here()
     }
-    fn run_sandbox(&self, _: SandboxSpec) -> Answer<'_, String> {
+    fn run_sandbox(&self, _: SandboxSpec) -> RuntimeFuture<'_, String> {
         not_here()
     }
-    fn stop_sandbox<'a>(&'a self, _: &'a str) -> Answer<'a, ()> {
+    fn stop_sandbox<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
         not_here()
     }
-    fn remove_sandbox<'a>(&'a self, _: &'a str) -> Answer<'a, ()> {
+    fn remove_sandbox<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
         not_here()
     }
-    fn create<'a>(&'a self, _: &'a str, _: ContainerSpec) -> Answer<'a, String> {
+    fn create<'a>(&'a self, _: &'a str, _: ContainerSpec) -> RuntimeFuture<'a, String> {
         not_here()
     }
-    fn start<'a>(&'a self, _: &'a str) -> Answer<'a, ()> {
+    fn start<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
         not_here()
     }
-    fn stop<'a>(&'a self, _: &'a str, _: u64) -> Answer<'a, ()> {
+    fn stop<'a>(&'a self, _: &'a str, _: u64) -> RuntimeFuture<'a, ()> {
         not_here()
     }
-    fn resize<'a>(&'a self, _: &'a str, _: Limits) -> Answer<'a, ()> {
+    fn resize<'a>(&'a self, _: &'a str, _: Limits) -> RuntimeFuture<'a, ()> {
         not_here()
     }
-    fn remove<'a>(&'a self, _: &'a str) -> Answer<'a, ()> {
+    fn remove<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
         not_here()
     }
-    fn list<'a>(&'a self, uid: Option<&'a str>) -> Answer<'a, Vec<SandboxView>> {
+    fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
         let views = self.views.lock().expect("views").clone();
         Box::pin(async move { Ok(views.into_iter().filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect()) })
     }
-    fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> Answer<'a, BoxDuplex> {
+    fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
         self.opened(format!("exec {container} {} {} {}", spec.command.join(" "), spec.stdin, spec.tty))
     }
-    fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> Answer<'a, BoxDuplex> {
+    fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex> {
         self.opened(format!("attach {container} {stdin}"))
     }
-    fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> Answer<'a, BoxDuplex> {
+    fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> RuntimeFuture<'a, BoxDuplex> {
         self.opened(format!("forward {sandbox} {port}"))
     }
     fn events(&self) -> Option<UnboundedReceiver<String>> {
@@ -95,7 +95,7 @@ impl Runtime for Pretended {
     }
 }
 
-/// A session to a served runtime: what the member holds.
+/// Serves the runtime and returns the member's side of the session.
 fn member(runtime: Arc<dyn Runtime>) -> Session {
     let (member, node) = pair(Peer::Member("m".into()), Peer::Node("n".into()));
     rt::spawn("serve", node::streams::serve(node, runtime));
@@ -107,7 +107,7 @@ fn container(name: &str, attempt: u32, log: &Path) -> ContainerView {
     ContainerView { id, name: name.into(), attempt, log: log.into(), started: Some(1), ..ContainerView::default() }
 }
 
-fn pretended(containers: Vec<ContainerView>, talk: fn(String, DuplexStream)) -> Arc<Pretended> {
+fn fake_runtime(containers: Vec<ContainerView>, talk: fn(String, DuplexStream)) -> Arc<FakeRuntime> {
     let view = SandboxView {
         id: "s".into(),
         uid: "u".into(),
@@ -117,10 +117,10 @@ fn pretended(containers: Vec<ContainerView>, talk: fn(String, DuplexStream)) -> 
         containers,
         ..SandboxView::default()
     };
-    Arc::new(Pretended { views: Mutex::new(vec![view]), talk })
+    Arc::new(FakeRuntime { views: Mutex::new(vec![view]), talk })
 }
 
-fn nobody(_: String, _: DuplexStream) {}
+fn ignore_stream(_: String, _: DuplexStream) {}
 
 async fn open(session: &Session, head: &NodeStream) -> (StreamReply, Sender, Receiver) {
     let (mut sender, mut receiver) = session.open().await.expect("opens");
@@ -150,7 +150,7 @@ async fn text(mut receiver: Receiver) -> String {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Ask {
+struct LogOptions {
     follow: bool,
     previous: bool,
     timestamps: bool,
@@ -160,7 +160,7 @@ struct Ask {
     limit: Option<u64>,
 }
 
-fn logs(uid: &str, container: &str, ask: Ask) -> NodeStream {
+fn logs(uid: &str, container: &str, ask: LogOptions) -> NodeStream {
     NodeStream::Logs {
         namespace: "d".into(),
         pod: "p".into(),
@@ -209,23 +209,23 @@ async fn logs_as_they_are_asked_for() {
     add(&at("1.log"), "2024-01-01T00:00:03Z stderr P an\n2024-01-01T00:00:03Z stderr F other\n");
     add(&at("1.log"), &line(4, "last"));
     let mut first = container("c", 0, &at("0.log"));
-    first.end = Some(End { code: 1, ..End::default() });
-    let session = member(pretended(vec![first, container("c", 1, &at("1.log"))], nobody));
-    let none = Ask::default();
+    first.end = Some(ContainerExit { code: 1, ..ContainerExit::default() });
+    let session = member(fake_runtime(vec![first, container("c", 1, &at("1.log"))], ignore_stream));
+    let none = LogOptions::default();
     let table = [
         (none, "rotated\nanother\nlast\n"),
-        (Ask { tail: Some(2), ..none }, "another\nlast\n"),
-        (Ask { tail: Some(0), ..none }, ""),
-        (Ask { tail: Some(9), limit: Some(10), ..none }, "rotated\nan"),
-        (Ask { previous: true, timestamps: true, ..none }, "2024-01-01T00:00:01.000000000Z first life\n"),
-        (Ask { since_time: Some(1_704_067_204_000), ..none }, "last\n"),
-        (Ask { since_seconds: Some(60), ..none }, ""),
-        (Ask { since_seconds: Some(u64::MAX), ..none }, "rotated\nanother\nlast\n"),
+        (LogOptions { tail: Some(2), ..none }, "another\nlast\n"),
+        (LogOptions { tail: Some(0), ..none }, ""),
+        (LogOptions { tail: Some(9), limit: Some(10), ..none }, "rotated\nan"),
+        (LogOptions { previous: true, timestamps: true, ..none }, "2024-01-01T00:00:01.000000000Z first life\n"),
+        (LogOptions { since_time: Some(1_704_067_204_000), ..none }, "last\n"),
+        (LogOptions { since_seconds: Some(60), ..none }, ""),
+        (LogOptions { since_seconds: Some(u64::MAX), ..none }, "rotated\nanother\nlast\n"),
     ];
     for (ask, expected) in table {
         for uid in ["u", ""] {
             let (mut sender, receiver) = ready(&session, &logs(uid, "c", ask)).await;
-            // A member that says nothing more still gets the whole log.
+            // A member that closes its sending side still gets the whole log.
             sender.finish().await.expect("finishes");
             assert_eq!(text(receiver).await, expected);
         }
@@ -237,9 +237,10 @@ async fn a_followed_log_ends_with_its_container() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("0.log");
     add(&path, &line(1, "one"));
-    let runtime = pretended(vec![container("c", 0, &path)], nobody);
+    let runtime = fake_runtime(vec![container("c", 0, &path)], ignore_stream);
     let session = member(runtime.clone());
-    let (_sender, mut receiver) = ready(&session, &logs("u", "c", Ask { follow: true, ..Ask::default() })).await;
+    let (_sender, mut receiver) =
+        ready(&session, &logs("u", "c", LogOptions { follow: true, ..LogOptions::default() })).await;
     let mut seen = [0; 4];
     receiver.read_exact(&mut seen).await.expect("reads");
     assert_eq!(&seen, b"one\n");
@@ -251,16 +252,16 @@ async fn a_followed_log_ends_with_its_container() {
     assert_eq!(&seen, b"two\nthree\n");
     add(&path, "2024-01-01T00:00:04Z stdout P no end");
     add(&path, "\n");
-    runtime.views.lock().expect("views")[0].containers[0].end = Some(End::default());
+    runtime.views.lock().expect("views")[0].containers[0].end = Some(ContainerExit::default());
     assert_eq!(text(receiver).await, "no end");
 }
 
 #[tokio::test]
-async fn nobody_reads_a_followed_log_any_more() {
+async fn a_followed_log_ends_when_its_client_disconnects() {
     let dir = tempfile::tempdir().expect("a directory");
-    let runtime = pretended(vec![container("c", 0, &dir.path().join("0.log"))], nobody);
+    let runtime = fake_runtime(vec![container("c", 0, &dir.path().join("0.log"))], ignore_stream);
     let session = member(runtime.clone());
-    let follow = logs("u", "c", Ask { follow: true, ..Ask::default() });
+    let follow = logs("u", "c", LogOptions { follow: true, ..LogOptions::default() });
     let (one, two) = (ready(&session, &follow).await, ready(&session, &follow).await);
     let held = || Arc::strong_count(&runtime);
     let until = async |what: &str, count: usize| {
@@ -280,7 +281,7 @@ async fn nobody_reads_a_followed_log_any_more() {
     drop(two);
 }
 
-/// Says what it was asked, then gives stdin back on stdout until its end.
+/// Prints the request, then copies stdin to stdout.
 fn echo(what: String, stream: DuplexStream) {
     rt::spawn("echo", async move {
         let (mut from, mut to) = tokio::io::split(stream);
@@ -305,7 +306,7 @@ fn echo(what: String, stream: DuplexStream) {
     });
 }
 
-/// Everything on the channels until the stream's end, and the exit.
+/// Reads stdout, stderr and the exit code until the stream ends.
 async fn channels(mut receiver: Receiver) -> (String, String, Option<i32>) {
     let mut all = Vec::new();
     let read = rt::timeout(Duration::from_secs(20), receiver.read_to_end(&mut all)).await;
@@ -324,7 +325,7 @@ async fn channels(mut receiver: Receiver) -> (String, String, Option<i32>) {
 
 #[tokio::test]
 async fn exec_and_attach_carry_frames_both_ways() {
-    let session = member(pretended(vec![container("c", 0, Path::new("/none"))], echo));
+    let session = member(fake_runtime(vec![container("c", 0, Path::new("/none"))], echo));
     let much = "x".repeat(200_000);
     for (head, asked) in
         [(exec("u", "c", &["cat", "-"]), "exec c0 cat - true false"), (attach("u", "c"), "attach c0 false")]
@@ -340,8 +341,8 @@ async fn exec_and_attach_carry_frames_both_ways() {
     }
 }
 
-/// A server that answers once it has heard the end.
-fn last_word(what: String, stream: DuplexStream) {
+/// A server that replies after the client has closed its side.
+fn reply_after_close(what: String, stream: DuplexStream) {
     rt::spawn("server", async move {
         let (mut from, mut to) = tokio::io::split(stream);
         let mut all = Vec::new();
@@ -353,7 +354,7 @@ fn last_word(what: String, stream: DuplexStream) {
 
 #[tokio::test]
 async fn a_forwarded_connection_closes_half_by_half() {
-    let session = member(pretended(vec![], last_word));
+    let session = member(fake_runtime(vec![], reply_after_close));
     let (mut sender, receiver) = ready(&session, &forward("u", 80)).await;
     sender.write_all(&[7; 100_000]).await.expect("writes");
     sender.finish().await.expect("finishes");
@@ -364,24 +365,24 @@ async fn a_forwarded_connection_closes_half_by_half() {
 async fn refusals_in_kubernetes_words() {
     let log = Path::new("/none");
     let mut ended = container("ended", 0, log);
-    ended.end = Some(End::default());
+    ended.end = Some(ContainerExit::default());
     let mut made = container("made", 0, log);
     made.started = None;
-    let runtime = pretended(vec![container("c", 0, log), ended, made], nobody);
+    let runtime = fake_runtime(vec![container("c", 0, log), ended, made], ignore_stream);
     let session = member(runtime.clone());
-    let none = Ask::default();
-    let waits = |name: &str, why: &str| format!("container \"{name}\" in pod \"p\" is waiting to start: {why}");
+    let none = LogOptions::default();
+    let waits = |name: &str, error: &str| format!("container \"{name}\" in pod \"p\" is waiting to start: {error}");
     let gone = "previous terminated container \"c\" in pod \"p\" not found".to_owned();
     let idle = |name: &str| format!("container \"{name}\" in pod \"p\" is not running");
     let table = [
         (logs("other", "c", none), 400, waits("c", "ContainerCreating")),
         (logs("u", "later", none), 400, waits("later", "PodInitializing")),
         (logs("u", "made", none), 400, waits("made", "ContainerCreating")),
-        (logs("u", "c", Ask { previous: true, ..none }), 400, gone),
+        (logs("u", "c", LogOptions { previous: true, ..none }), 400, gone),
         (exec("u", "none", &["a"]), 404, "container not found (\"none\")".into()),
         (exec("u", "ended", &["a"]), 400, idle("ended")),
         (attach("u", "made"), 400, idle("made")),
-        (exec("other", "c", &["a"]), 404, "pod \"p\" has nothing on this node".into()),
+        (exec("other", "c", &["a"]), 404, "pod \"p\" has no sandbox on this node".into()),
         (exec("u", "c", &[]), 400, "you must specify at least one command for the container".into()),
         (exec("u", "c", &["refuse"]), 500, "it cannot".into()),
         (forward("other", 80), 404, "pod not found (\"p_d\")".into()),
@@ -400,7 +401,7 @@ async fn refusals_in_kubernetes_words() {
 
 #[tokio::test]
 async fn only_so_many_at_once() {
-    let session = member(pretended(vec![], echo));
+    let session = member(fake_runtime(vec![], echo));
     let mut held = Vec::new();
     for _ in 0..node::limits::STREAMS_MAX {
         held.push(ready(&session, &forward("u", 80)).await);
@@ -418,20 +419,20 @@ async fn only_so_many_at_once() {
 
 #[tokio::test]
 async fn against_a_real_shim() {
-    let ground = match ground::Ground::process() {
-        Ok(ground) => ground,
-        Err(why) => return eprintln!("skipped: {why}"),
+    let fixture = match runtime_fixture::RuntimeFixture::process() {
+        Ok(fixture) => fixture,
+        Err(error) => return eprintln!("skipped: {error}"),
     };
-    let runtime: Arc<dyn Runtime> = Arc::from(ground.open().await.expect("a runtime"));
+    let runtime: Arc<dyn Runtime> = Arc::from(fixture.open().await.expect("a runtime"));
     let uid = format!("streams-{}", std::process::id());
-    let log_dir: PathBuf = ground.dir().join("logs");
+    let log_dir: PathBuf = fixture.dir().join("logs");
     let spec =
         SandboxSpec { uid: uid.clone(), name: "p".into(), namespace: "d".into(), log_dir, ..SandboxSpec::default() };
     let id = runtime.run_sandbox(spec).await.expect("a sandbox");
     let script = "echo begin; echo error >&2; while [ ! -e done ]; do sleep 0.05; done; echo finish; exit 4";
     let container = ContainerSpec {
         name: "c".into(),
-        image: ground.image().into(),
+        image: fixture.image().into(),
         command: ["/bin/sh", "-c", script].map(str::to_owned).to_vec(),
         working_dir: "/".into(),
         cpu_shares: 2,
@@ -441,7 +442,8 @@ async fn against_a_real_shim() {
     let container = runtime.create(&id, container).await.expect("creates");
     runtime.start(&container).await.expect("starts");
     let session = member(runtime.clone());
-    let (_follower, follower) = ready(&session, &logs(&uid, "c", Ask { follow: true, ..Ask::default() })).await;
+    let (_follower, follower) =
+        ready(&session, &logs(&uid, "c", LogOptions { follow: true, ..LogOptions::default() })).await;
     let (_attached, attached) = ready(&session, &attach(&uid, "c")).await;
     let script = "read word; echo got $word; echo bad >&2; : > done; exit 5";
     let (mut sender, receiver) = ready(&session, &exec(&uid, "c", &["/bin/sh", "-c", script])).await;
@@ -454,5 +456,5 @@ async fn against_a_real_shim() {
     let (out, _, exit) = channels(attached).await;
     assert_eq!((out.ends_with("finish\n"), exit), (true, Some(4)));
     runtime.remove_sandbox(&id).await.expect("removes");
-    ground.clean().await;
+    fixture.clean().await;
 }

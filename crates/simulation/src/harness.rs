@@ -45,8 +45,8 @@ use link::authority::Authority;
 use link::error::LinkError;
 use link::peer::Peer;
 use link::sessions::Sessions;
-use node::dns::Known;
-use node::network::routes::Reach;
+use node::dns::DnsInputs;
+use node::network::routes::DesiredRoutes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -89,8 +89,8 @@ pub(crate) struct NodeHost {
     pub(crate) machine: Machine,
     network: SimulatedPodNetwork,
     services: SimulatedServices,
-    routes: Applied<Reach>,
-    names: Applied<Known>,
+    routes: Applied<DesiredRoutes>,
+    names: Applied<DnsInputs>,
     volumes: SimulatedVolumes,
 }
 
@@ -235,12 +235,12 @@ impl Harness {
     }
 
     /// The pod routes of each machine, by node name.
-    pub(crate) fn routes(&self) -> BTreeMap<String, Option<Reach>> {
+    pub(crate) fn routes(&self) -> BTreeMap<String, Option<DesiredRoutes>> {
         self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.routes.last())).collect()
     }
 
     /// The DNS data of each machine, by node name.
-    pub(crate) fn names(&self) -> BTreeMap<String, Option<Known>> {
+    pub(crate) fn names(&self) -> BTreeMap<String, Option<DnsInputs>> {
         self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.names.last())).collect()
     }
 

@@ -14,7 +14,7 @@ struct Machine {
 impl Addresses for Machine {
     fn attach(&mut self, range: &'static str, pod: &str) -> String {
         self.network.begin();
-        self.network.set_range(range).expect("a range");
+        self.network.set_pod_cidr(range).expect("a range");
         self.pods.push(pod.into());
         let attached = self.network.attach(pod, &SandboxSpec::default()).now_or_never().expect("it does not wait");
         attached.expect("an address is free").ips.remove(0)

@@ -1,7 +1,9 @@
-//! Fuzzes the node's DNS server with queries from pods and responses from upstream servers. The node's tests replay
-//! this corpus.
-use node::dns::answer::{Step, answer, answers, asked_of, failed, joined, lasts};
-use node::dns::{Known, zone::Zone};
+//! Fuzzes the DNS server with queries from pods and responses from upstream servers. The node tests replay the corpus.
+use node::dns::DnsInputs;
+use node::dns::answer::{
+    QueryAction, answer, cache_ttl, is_response_to, merge_response, query_for_target, server_failure,
+};
+use node::dns::zone::Zone;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
@@ -16,27 +18,29 @@ static ZONE: LazyLock<Zone> = LazyLock::new(|| {
     let endpoints: Vec<Value> = (1..250).map(|n| json!({"addresses": [format!("10.1.1.{n}")]})).collect();
     let slice = json!({"metadata": {"namespace": "d", "labels": {"kubernetes.io/service-name": "many"}},
         "ports": [{"name": "http", "port": 80}], "endpoints": endpoints});
-    Zone::new(&Known { domain: "cluster.local".into(), services, slices: vec![slice], ..Known::default() })
+    Zone::new(&DnsInputs { domain: "cluster.local".into(), services, slices: vec![slice], ..DnsInputs::default() })
 });
 
 pub fn run(bytes: &[u8]) {
     for (tcp, most) in [(false, 1_232), (true, 65_535)] {
         match answer(&ZONE, bytes, tcp, bytes.len()) {
-            Step::Reply(reply) => {
+            QueryAction::Reply(reply) => {
                 assert!(reply.len() <= most, "an answer of {} bytes", reply.len());
                 assert!(reply[..2] == bytes[..2] && reply[2] & 0x80 != 0, "an answer to another question");
             }
-            Step::Ask(_) => assert!(answers(bytes, &failed(bytes)), "a failure must answer the question"),
-            Step::Follow { aliases, target } => {
-                let asked = asked_of(bytes, &target).expect("a target that was checked can be asked for");
-                assert!(joined(bytes, &aliases, &asked, tcp).len() <= most);
+            QueryAction::Forward(_) => {
+                assert!(is_response_to(bytes, &server_failure(bytes)), "a failure must answer the question")
             }
-            Step::Nothing => {}
+            QueryAction::Follow { aliases, target } => {
+                let query = query_for_target(bytes, &target).expect("a target that was checked can be asked for");
+                assert!(merge_response(bytes, &aliases, &query, tcp).len() <= most);
+            }
+            QueryAction::Ignore => {}
         }
-        // Also treat the input as an upstream response for an ExternalName Service.
-        assert!(joined(OUT, &[], bytes, tcp).len() <= most);
+        // The same bytes as an upstream response.
+        assert!(merge_response(OUT, &[], bytes, tcp).len() <= most);
     }
-    let _ = lasts(bytes);
+    let _ = cache_ttl(bytes);
 }
 
 /// `out.d.svc.cluster.local`, type A.

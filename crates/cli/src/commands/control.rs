@@ -4,7 +4,7 @@ use crate::flags::audit::AuditFlags;
 use crate::flags::authentication::AuthenticationFlags;
 use crate::flags::join_token::{TOKEN_VARIABLE, TokenFlag};
 use crate::flags::retention::RetentionFlags;
-use control::config::{Begin, Config};
+use control::config::{Config, StartMode};
 use control::error::ControlError;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -83,16 +83,16 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
 }
 
 /// Whether the member founds, joins or resumes a cluster.
-fn begin(flags: &Control) -> Result<Begin, Failure> {
+fn begin(flags: &Control) -> Result<StartMode, Failure> {
     if flags.found {
-        return Ok(Begin::Found);
+        return Ok(StartMode::Found);
     }
     if flags.join.is_empty() {
-        return Ok(Begin::Resume);
+        return Ok(StartMode::Resume);
     }
     match flags.token.read(&flags.dir)? {
-        Some(token) => Ok(Begin::Join { addresses: flags.join.clone(), token }),
-        None if flags.dir.join("identity.json").exists() => Ok(Begin::Resume),
+        Some(token) => Ok(StartMode::Join { addresses: flags.join.clone(), token }),
+        None if flags.dir.join("identity.json").exists() => Ok(StartMode::Resume),
         None => {
             let next = format!(
                 "create one with `rutter token --role member` and pass it with --token-file or in ${TOKEN_VARIABLE}"

@@ -5,7 +5,7 @@ use crate::output;
 use crate::output::field;
 use ::node::image::archive;
 use ::node::image::progress::Progress;
-use ::node::image::store::Images;
+use node::image::store::ImageStore;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
@@ -38,7 +38,7 @@ pub(crate) struct ImageLoad {
 }
 
 /// The names and image stores of the nodes in the directory.
-fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, Images)>, Failure> {
+fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, ImageStore)>, Failure> {
     let dir = &nodes.dir.clone().map_or_else(cluster::local_nodes, Ok)?;
     let binary = std::env::current_exe().map_err(|error| {
         Failure::new(format!("cannot find the rutter executable: {error}"), "start it by its full path")
@@ -55,7 +55,7 @@ fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, Images)>, Failure> {
     }
     let open = |dir: PathBuf| {
         let name = dir.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
-        let images = Images::open(&dir.join("images"), &binary)
+        let images = ImageStore::open(&dir.join("images"), &binary)
             .map_err(|error| Failure::new(error, "check that the node's directory is writable"))?;
         Ok((name, images))
     };

@@ -1,9 +1,9 @@
 //! `rutter node`: runs one node agent until it is stopped. Its pods keep running.
 use crate::failure::{Failure, Output};
 use crate::flags::join_token::TokenFlag;
-use ::node::image::endpoint::Endpoint;
-use ::node::network::kernel::Means;
 use node::agent::{Agent, Config, RuntimeChoice};
+use node::image::endpoint::RegistryEndpoint;
+use node::network::kernel::RoutingMode;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -26,10 +26,10 @@ pub(crate) struct Node {
     /// Routing to pods on other machines: vxlan (a tunnel on UDP port 8472), direct (the network carries pod
     /// addresses), or none (a cloud provider sets up the routes).
     #[arg(long, default_value_t)]
-    pod_routes: Means,
+    pod_routes: RoutingMode,
     /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain HTTP. May be repeated.
     #[arg(long = "registry", value_name = "HOST=URL")]
-    registries: Vec<Endpoint>,
+    registries: Vec<RegistryEndpoint>,
     /// Stop when the parent process exits.
     #[arg(long, hide = true)]
     with_parent: bool,

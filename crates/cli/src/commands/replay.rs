@@ -46,7 +46,8 @@ pub(crate) fn run(flags: &Replay, output: Output) -> Result<(), Failure> {
 
 /// Whether a `rutter up` or a member runs in `dir`.
 pub(crate) fn in_use(dir: &Path) -> bool {
-    crate::commands::up::lock::is_locked(dir) || matches!(RealDisk::open_read_only(&dir.join("log")), Err(DiskError::Locked(_)))
+    crate::commands::up::lock::is_locked(dir)
+        || matches!(RealDisk::open_read_only(&dir.join("log")), Err(DiskError::Locked(_)))
 }
 
 /// Opens a stopped member's log and returns it with its path. In a `rutter up` directory, picks the member with the

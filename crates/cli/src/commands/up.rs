@@ -17,10 +17,10 @@ use crate::flags::authentication::AuthenticationFlags;
 use crate::flags::cluster::{DEFAULT_DIR, Registration};
 use crate::flags::retention::RetentionFlags;
 use crate::operator;
-use ::node::image::endpoint::Endpoint;
 use layout::{Layout, POLL};
 use lock::lock;
 use members::READY_WAIT;
+use node::image::endpoint::RegistryEndpoint;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
 use std::net::SocketAddr;
@@ -43,7 +43,7 @@ pub(crate) struct Up {
     pub(crate) runtime: Option<String>,
     /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain HTTP. May be repeated.
     #[arg(long = "registry", value_name = "HOST=URL")]
-    pub(crate) registries: Vec<Endpoint>,
+    pub(crate) registries: Vec<RegistryEndpoint>,
     /// API port for the kubeconfig. The members listen on the following ports.
     #[arg(long, default_value_t = 6443, value_parser = clap::value_parser!(u16).range(1024..=65000))]
     pub(crate) api_port: u16,

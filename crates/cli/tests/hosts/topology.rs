@@ -1,26 +1,26 @@
 //! Hosts as network namespaces on one bridge, with nftables rules for partitions. They are isolated from the machine's
 //! own network and from other tests.
-#[path = "../../../node/tests/lab/place.rs"]
-pub(crate) mod place;
+#[path = "../../../node/tests/test_network/netns.rs"]
+pub(crate) mod netns;
 
-use place::{Place, able, must};
+use netns::{NetworkNamespace, is_supported, must};
 use std::collections::BTreeMap;
 
 const NETWORK: &str = "10.201.0";
 
 pub(crate) struct Topology {
     /// Holds the bridge.
-    _switch: Place,
-    hosts: BTreeMap<&'static str, (Place, String)>,
+    _switch: NetworkNamespace,
+    hosts: BTreeMap<&'static str, (NetworkNamespace, String)>,
 }
 
 impl Topology {
     /// Creates one host per name. Prints the reason and returns `None` if this machine does not allow it.
     pub(crate) fn open(names: &[&'static str]) -> Option<Self> {
-        if !able() {
+        if !is_supported() {
             return None;
         }
-        let switch = Place::new();
+        let switch = NetworkNamespace::new();
         switch.run(|| {
             must("ip link set lo up");
             must("ip link add lan type bridge");
@@ -28,7 +28,7 @@ impl Topology {
         });
         let mut hosts = BTreeMap::new();
         for (number, name) in (11..).zip(names) {
-            let (place, address) = (Place::new(), format!("{NETWORK}.{number}"));
+            let (place, address) = (NetworkNamespace::new(), format!("{NETWORK}.{number}"));
             switch.run(|| {
                 must(&format!("ip link add {name} type veth peer name eth0 netns {}", place.path()));
                 must(&format!("ip link set {name} master lan up"));

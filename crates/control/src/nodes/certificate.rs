@@ -1,6 +1,6 @@
-//! Renews the certificates of nodes, over their own sessions. A node whose Node object was deleted gets none: its machine comes back with a
-//! new token only.
-use crate::limits::ASK_MAX;
+//! Renews node certificates over the nodes' sessions. A node whose Node object was deleted gets no renewal and must
+//! rejoin with a new token.
+use crate::limits::REQUEST_TIMEOUT;
 use api::revision::Millis;
 use consensus::Member;
 use link::authority::{Authority, CertificateSubject};
@@ -9,14 +9,16 @@ use link::message::{RenewalRequest, RenewalResponse};
 use link::session::{Receiver, Sender, Session};
 use std::sync::Arc;
 
-/// Answers what the node asks about its certificate, until the session ends.
+/// Serves the node's certificate requests until the session ends.
 pub(crate) async fn serve(session: Session, node: String, member: Member, authority: Arc<Authority>) {
     while let Ok((sender, receiver)) = session.accept().await {
         let answering = answer(sender, receiver, &session, &node, &member, &authority);
-        match rt::timeout(ASK_MAX, answering).await {
+        match rt::timeout(REQUEST_TIMEOUT, answering).await {
             Some(Ok(())) => {}
-            Some(Err(why)) => tracing::warn!(node, %why, "the node's certificate was not renewed"),
-            None => tracing::debug!(node, "the node did not say what it wants"),
+            Some(Err(error)) => {
+                tracing::warn!(node, %error, "cannot serve a node's certificate request; its certificate is unchanged")
+            }
+            None => tracing::debug!(node, "a node's certificate request timed out"),
         }
     }
 }
@@ -29,16 +31,16 @@ async fn answer(
     member: &Member,
     authority: &Authority,
 ) -> Result<(), LinkError> {
-    let Some(asked) = receiver.json::<RenewalRequest>().await? else { return Ok(()) };
+    let Some(request) = receiver.json::<RenewalRequest>().await? else { return Ok(()) };
     let known = member.view().get("nodes", "", node).is_some();
-    let answer = match asked.public_key {
+    let answer = match request.public_key {
         _ if !known && session.may_register() => RenewalResponse::NotRegistered,
         _ if !known => RenewalResponse::Deleted,
         None => RenewalResponse::Current,
         Some(key) => {
             let certificate =
                 authority.sign(&CertificateSubject::Node { name: node.into() }, &key, Millis(rt::wall()))?;
-            tracing::info!(node, "the node's certificate is renewed");
+            tracing::info!(node, "renewed a node's certificate");
             RenewalResponse::Renewed { certificate }
         }
     };

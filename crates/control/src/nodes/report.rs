@@ -1,5 +1,5 @@
-//! What a node may write, as writes: its own Node, the status of its own pods, the removal of those whose deletion has begun,
-//! and Events. Pure. Whatever else a node asks for is refused (Kubernetes' NodeRestriction), and all is validated as over HTTP.
+//! Turns a node's reports into writes: its own Node, the status of its pods, the removal of its terminating pods, and
+//! Events. Pure. Other writes are refused (Kubernetes' NodeRestriction), and validation is the same as over HTTP.
 use crate::nodes::validation;
 use api::command::{Change, Condition, Write};
 use api::object::key::Key;
@@ -8,20 +8,20 @@ use apiserver::admission::node_restriction::{check_new_node, check_node_update};
 use serde_json::{Map, Value};
 use store::view::View;
 
-/// Marks a Node whose agent speaks over link: its session is its heartbeat.
+/// Marks a Node whose agent connects over link, so that its session is its heartbeat.
 pub(crate) const LINK_ANNOTATION: &str = "rutter.dev/link";
 
-/// Why a node's report is not written: one line, sent back to it.
-pub(crate) type Refused = String;
+/// The reason for rejecting a report, which is sent back to the node.
+pub(crate) type Rejection = String;
 
-/// The node's own object, created or brought up to date. Labels and annotations that others set stay; the spec is theirs.
-pub(crate) fn register(view: &View, node: &str, mut given: Value) -> Result<Option<Write>, Refused> {
+/// Creates or updates the node's own object. An update keeps the spec, and the labels and annotations of other writers.
+pub(crate) fn register(view: &View, node: &str, mut given: Value) -> Result<Option<Write>, Rejection> {
     if given["kind"] != "Node" || given["metadata"]["name"] != node {
         return Err(format!("node {node} may register the Node {node} and nothing else"));
     }
     let key = Key::new("nodes", "", node);
     let Some(old) = view.get_key(&key) else {
-        check_new_node(node, node, &given).or_else(|| foreign(node, &given)).map_or(Ok(()), Err)?;
+        check_new_node(node, node, &given).or_else(|| forbidden_fields(node, &given)).map_or(Ok(()), Err)?;
         merge(&mut given["metadata"], "annotations", &Value::Null);
         given["metadata"]["annotations"][LINK_ANNOTATION] = "true".into();
         validation::created(&key.resource, &mut given)?;
@@ -34,16 +34,16 @@ pub(crate) fn register(view: &View, node: &str, mut given: Value) -> Result<Opti
     }
     new["metadata"]["annotations"][LINK_ANNOTATION] = "true".into();
     if given["status"].is_object() {
-        new["status"] = status(&new["status"], given["status"].take());
+        new["status"] = merge_status(&new["status"], given["status"].take());
         validation::complete(&key.resource, &mut new)?;
     }
     check_node_update(node, node, &before, &new).map_or(Ok(()), Err)?;
     validation::updated(&key.resource, &before, &mut new)?;
-    changed(old, &new)
+    put_if_changed(old, &new)
 }
 
-/// What a node says of its new Node that is the cluster's to say: whose it is, what holds it, which addresses its pods have.
-fn foreign(node: &str, given: &Value) -> Option<Refused> {
+/// Rejects fields that a node may not set on a new Node, such as owner references, finalizers and the pod CIDR.
+fn forbidden_fields(node: &str, given: &Value) -> Option<Rejection> {
     let members = |of: &str| given[of].as_object().into_iter().flatten().map(|(name, _)| name.as_str());
     let metadata = members("metadata").filter(|name| !matches!(*name, "name" | "labels" | "annotations"));
     let all = metadata.chain(members("spec").filter(|name| *name != "taints"));
@@ -51,23 +51,23 @@ fn foreign(node: &str, given: &Value) -> Option<Refused> {
     (!foreign.is_empty()).then(|| format!("node {node} is not allowed to set {}", foreign.join(", ")))
 }
 
-/// The status of the node's own pod, or of itself, as it observes it.
-pub(crate) fn observed(
+/// Updates the status of the node or of one of its pods.
+pub(crate) fn update_status(
     view: &View,
     node: &str,
     key: &Key,
     uid: &str,
     status_given: Value,
-) -> Result<Option<Write>, Refused> {
-    let old = own(view, node, key, uid)?;
+) -> Result<Option<Write>, Rejection> {
+    let old = owned_object(view, node, key, uid)?;
     if !status_given.is_object() {
-        return Err(format!("the status of {key} is no object"));
+        return Err(format!("the status of {key} is not a JSON object"));
     }
     let (before, mut new) = (old.value(), old.value());
     let was = &before["status"];
-    new["status"] = status(was, status_given);
+    new["status"] = merge_status(was, status_given);
     if matches!(was["phase"].as_str(), Some("Succeeded" | "Failed")) {
-        // A pod never leaves a final phase, and why it is in it was said with it.
+        // A terminal phase never changes, and neither do its reason and message.
         for member in ["phase", "reason", "message"] {
             match was.get(member) {
                 Some(value) => new["status"][member] = value.clone(),
@@ -76,14 +76,14 @@ pub(crate) fn observed(
         }
     }
     validation::updated(&key.resource, &before, &mut new)?;
-    changed(old, &new)
+    put_if_changed(old, &new)
 }
 
-/// Takes away a pod whose containers are gone. One with finalizers stays until they are dropped.
-pub(crate) fn removed(view: &View, node: &str, key: &Key, uid: &str) -> Result<Option<Write>, Refused> {
-    let old = own(view, node, key, uid)?;
+/// Deletes a terminating pod whose containers are removed. A pod with finalizers stays until they are removed.
+pub(crate) fn remove_pod(view: &View, node: &str, key: &Key, uid: &str) -> Result<Option<Write>, Rejection> {
+    let old = owned_object(view, node, key, uid)?;
     if old.facet.deleting.is_none() {
-        return Err(format!("nobody has asked to delete {key}"));
+        return Err(format!("cannot remove {key}: it has no deletionTimestamp"));
     }
     if !old.facet.finalizers {
         let condition = Condition::Revision(old.revision);
@@ -91,13 +91,13 @@ pub(crate) fn removed(view: &View, node: &str, key: &Key, uid: &str) -> Result<O
     }
     let mut new = old.value();
     new["metadata"]["deletionGracePeriodSeconds"] = 0.into();
-    end(&mut new["status"]);
-    changed(old, &new)
+    set_terminal_phase(&mut new["status"]);
+    put_if_changed(old, &new)
 }
 
-/// Gives a pod whose containers are gone a final phase, if its node has not reported one: whoever holds its finalizer may wait for that.
-/// A container of which no exit code is known counts as failed, as the kubelet reports it (`ContainerStatusUnknown`, 137).
-fn end(status: &mut Value) {
+/// Sets a terminal phase if the node reported none, because the finalizer's controller may wait for it. A container
+/// without an exit code counts as failed, as in the kubelet (`ContainerStatusUnknown`, 137).
+fn set_terminal_phase(status: &mut Value) {
     if !status.is_object() || matches!(status["phase"].as_str(), Some("Succeeded" | "Failed")) {
         return;
     }
@@ -123,15 +123,15 @@ fn end(status: &mut Value) {
     }
 }
 
-/// A Kubernetes Event. The same Event again replaces the first: it counts.
-pub(crate) fn event(view: &View, node: &str, given: &Value) -> Result<Option<Write>, Refused> {
+/// Creates an Event, or replaces the one of the same name to update its count.
+pub(crate) fn event(view: &View, node: &str, given: &Value) -> Result<Option<Write>, Rejection> {
     let text = |pointer: &str| given.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
     let (namespace, name) = (text("/metadata/namespace"), text("/metadata/name"));
     if text("/kind") != "Event" || namespace.is_empty() || name.is_empty() {
-        return Err(format!("what node {node} reports is no Event with namespace and name"));
+        return Err(format!("the object from node {node} is not an Event with a namespace and a name"));
     }
     if view.get("namespaces", "", namespace).is_none_or(|namespace| namespace.facet.deleting.is_some()) {
-        return Err(format!("namespace {namespace} takes no new objects"));
+        return Err(format!("namespace {namespace} does not exist or is terminating"));
     }
     let key = Key::new("events", namespace, name);
     let condition = view.get_key(&key).map_or(Condition::Absent, |old| Condition::Revision(old.revision));
@@ -141,27 +141,27 @@ pub(crate) fn event(view: &View, node: &str, given: &Value) -> Result<Option<Wri
 }
 
 /// The object at `key`, if it is the one with this uid and belongs to the node.
-fn own<'a>(view: &'a View, node: &str, key: &Key, uid: &str) -> Result<&'a Object, Refused> {
+fn owned_object<'a>(view: &'a View, node: &str, key: &Key, uid: &str) -> Result<&'a Object, Rejection> {
     let pod = &*key.resource == "pods";
     let itself = &*key.resource == "nodes" && &*key.name == node && key.namespace.is_empty();
     if !pod && !itself {
         return Err(format!("node {node} may not write {key}"));
     }
-    let old = view.get_key(key).ok_or_else(|| format!("{key} is gone"))?;
+    let old = view.get_key(key).ok_or_else(|| format!("{key} not found"))?;
     if pod && old.facet.field("spec.nodeName") != Some(node) {
         return Err(format!("{key} is not on node {node}"));
     }
     if Uid::parse(uid) != Some(old.uid) {
-        return Err(format!("{key} is another now, with uid {}", old.uid));
+        return Err(format!("{key} was recreated with uid {}", old.uid));
     }
     Ok(old)
 }
 
-/// Conditions of a pod that its node alone writes: those that it does not report any more go.
-const NODES_OWN: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
+/// Pod conditions that only the node writes. They are removed when it stops reporting them.
+const NODE_OWNED_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 
-/// Members of a Pod's and a Node's status that the scheduler and the controllers write, never the node.
-const OTHERS: [&str; 6] = [
+/// Status fields of Pods and Nodes that only the scheduler and controllers write.
+const CONTROLLER_FIELDS: [&str; 6] = [
     "nominatedNodeName",
     "resourceClaimStatuses",
     "extendedResourceClaimStatus",
@@ -170,10 +170,10 @@ const OTHERS: [&str; 6] = [
     "config",
 ];
 
-/// The status that a node reports, with what others wrote: conditions of types that the report does not name, `OTHERS`, and resources
-/// that the node does not know (kubelet: `mergePodStatus`, `nodestatus.MachineInfo`).
-fn status(old: &Value, mut new: Value) -> Value {
-    for member in OTHERS {
+/// Merges a reported status with other writers' parts: unreported condition types, `CONTROLLER_FIELDS`, and extended
+/// resources (kubelet: `mergePodStatus`, `nodestatus.MachineInfo`).
+fn merge_status(old: &Value, mut new: Value) -> Value {
+    for member in CONTROLLER_FIELDS {
         if let Some(theirs) = old.get(member) {
             new[member] = theirs.clone();
         } else if let Some(reported) = new.as_object_mut() {
@@ -183,10 +183,10 @@ fn status(old: &Value, mut new: Value) -> Value {
     let types = |status: &Value| -> Vec<Value> {
         status["conditions"].as_array().into_iter().flatten().map(|condition| condition["type"].clone()).collect()
     };
-    let spoken = types(&new);
+    let reported = types(&new);
     let others = old["conditions"].as_array().into_iter().flatten();
-    let own = |kind: &Value| kind.as_str().is_some_and(|kind| NODES_OWN.contains(&kind));
-    let kept = others.filter(|condition| !spoken.contains(&condition["type"]) && !own(&condition["type"]));
+    let own = |kind: &Value| kind.as_str().is_some_and(|kind| NODE_OWNED_CONDITIONS.contains(&kind));
+    let kept = others.filter(|condition| !reported.contains(&condition["type"]) && !own(&condition["type"]));
     let kept: Vec<Value> = kept.cloned().collect();
     if !kept.is_empty() {
         match new["conditions"].as_array_mut() {
@@ -196,7 +196,7 @@ fn status(old: &Value, mut new: Value) -> Value {
     }
     if new["capacity"].is_object() {
         add_missing(&mut new["capacity"], &old["capacity"]);
-        // All that others say a node has, pods may use.
+        // Capacity that other writers added is allocatable too.
         let capacity = new["capacity"].clone();
         add_missing(&mut new["allocatable"], &capacity);
     }
@@ -212,7 +212,7 @@ fn add_missing(amounts: &mut Value, from: &Value) {
     }
 }
 
-/// Adds the members of `ours` to the map at `member`, and makes it a map if it is none.
+/// Adds the entries of `ours` to the map at `member`, creating the map if necessary.
 fn merge(metadata: &mut Value, member: &str, ours: &Value) {
     if !metadata[member].is_object() {
         metadata[member] = Map::new().into();
@@ -222,25 +222,25 @@ fn merge(metadata: &mut Value, member: &str, ours: &Value) {
     }
 }
 
-fn put(key: Key, condition: Condition, value: &Value) -> Result<Write, Refused> {
-    let body = api::kinds::body(&key.resource, value).map_err(|why| format!("{key}: {why}"))?;
+fn put(key: Key, condition: Condition, value: &Value) -> Result<Write, Rejection> {
+    let body = api::kinds::body(&key.resource, value).map_err(|error| format!("{key}: {error}"))?;
     Ok(Write { key, condition, change: Change::Put(body) })
 }
 
-fn changed(old: &Object, new: &Value) -> Result<Option<Write>, Refused> {
+fn put_if_changed(old: &Object, new: &Value) -> Result<Option<Write>, Rejection> {
     let write = put(old.key.clone(), Condition::Revision(old.revision), new)?;
     let same = matches!(&write.change, Change::Put(body) if body.text == old.body().text);
     Ok((!same).then_some(write))
 }
 
-/// Whether this Node's agent speaks over link.
-pub(crate) fn by_link(node: &Value) -> bool {
+/// Whether this Node's agent connects over link.
+pub(crate) fn uses_link(node: &Value) -> bool {
     node["metadata"]["annotations"][LINK_ANNOTATION].is_string()
 }
 
-/// The Node with every condition Unknown, as Kubernetes' node controller writes it when nothing is heard of a node.
-/// `None` if it says so already.
-pub(crate) fn unknown(old: &Object, now: &str) -> Result<Option<Write>, Refused> {
+/// Sets the Node's standard conditions to Unknown, as Kubernetes' node lifecycle controller does. Returns `None` if
+/// they are Unknown already.
+pub(crate) fn mark_unknown(old: &Object, now: &str) -> Result<Option<Write>, Rejection> {
     let mut new = old.value();
     if !new["status"].is_object() {
         new["status"] = Map::new().into();
@@ -266,7 +266,7 @@ pub(crate) fn unknown(old: &Object, now: &str) -> Result<Option<Write>, Refused>
         condition["message"] = "The node's agent has no session with the cluster.".into();
         condition["lastTransitionTime"] = now.into();
     }
-    changed(old, &new)
+    put_if_changed(old, &new)
 }
 
 #[cfg(test)]
@@ -313,24 +313,24 @@ mod tests {
         let (view, held) = view(&[("pods", pod("n1"))]);
         let (key, uid) = (held[0].key.clone(), held[0].uid.to_string());
         let given = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
-        let written = text(observed(&view, "n1", &key, &uid, given.clone()).expect("allowed"));
+        let written = text(update_status(&view, "n1", &key, &uid, given.clone()).expect("allowed"));
         assert_eq!(written["status"]["phase"], "Running");
         assert_eq!(written["status"]["conditions"][1]["type"], "PodScheduled", "what others said stays");
         assert_eq!(written["spec"]["nodeName"], "n1");
-        let other = observed(&view, "n2", &key, &uid, given.clone()).expect_err("not its pod");
+        let other = update_status(&view, "n2", &key, &uid, given.clone()).expect_err("not its pod");
         assert_eq!(other, "pods/ns/p is not on node n2");
-        let stale =
-            observed(&view, "n1", &key, "00000000-0000-0000-0000-000000000001", given.clone()).expect_err("another");
-        assert!(stale.starts_with("pods/ns/p is another now"));
-        assert!(observed(&view, "n1", &key, &uid, json!("x")).is_err());
+        let stale = update_status(&view, "n1", &key, "00000000-0000-0000-0000-000000000001", given.clone())
+            .expect_err("another");
+        assert!(stale.starts_with("pods/ns/p was recreated"));
+        assert!(update_status(&view, "n1", &key, &uid, json!("x")).is_err());
         for (resource, namespace, name) in [("secrets", "ns", "s"), ("nodes", "", "n2"), ("nodes", "ns", "n1")] {
             assert!(
-                observed(&view, "n1", &Key::new(resource, namespace, name), &uid, given.clone()).is_err(),
+                update_status(&view, "n1", &Key::new(resource, namespace, name), &uid, given.clone()).is_err(),
                 "{resource}"
             );
         }
         let same = json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "True"}]});
-        assert_eq!(observed(&view, "n1", &key, &uid, same), Ok(None), "what is so already is not written");
+        assert_eq!(update_status(&view, "n1", &key, &uid, same), Ok(None), "what is so already is not written");
     }
 
     #[test]
@@ -340,7 +340,7 @@ mod tests {
         let (view, held) = view(&[("pods", failed)]);
         let (key, uid) = (held[0].key.clone(), held[0].uid.to_string());
         let report = json!({"phase": "Pending", "message": "starts", "podIP": "10.0.0.2"});
-        let written = text(observed(&view, "n1", &key, &uid, report).expect("allowed"));
+        let written = text(update_status(&view, "n1", &key, &uid, report).expect("allowed"));
         assert_eq!(written["status"], json!({"phase": "Failed", "reason": "DeadlineExceeded", "podIP": "10.0.0.2"}));
     }
 
@@ -352,7 +352,7 @@ mod tests {
             "conditions": [{"type": "Ready", "status": "False"}, {"type": "example.com/gate", "status": "True"}]});
         let (pods, held) = view(&[("pods", pod)]);
         let given = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
-        let written = text(observed(&pods, "n1", &held[0].key, &held[0].uid.to_string(), given).expect("allowed"));
+        let written = text(update_status(&pods, "n1", &held[0].key, &held[0].uid.to_string(), given).expect("allowed"));
         let expected = json!({"phase": "Running", "nominatedNodeName": "n2",
             "resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "c"}],
             "conditions": [{"type": "Ready", "status": "True"}, {"type": "example.com/gate", "status": "True"}]});
@@ -382,12 +382,12 @@ mod tests {
         held_back["metadata"]["name"] = "f".into();
         held_back["metadata"]["finalizers"] = json!(["a/b"]);
         let (view, held) = view(&[("pods", pod("n1")), ("pods", deleting), ("pods", held_back)]);
-        let remove = |at: usize, node| removed(&view, node, &held[at].key, &held[at].uid.to_string());
+        let remove = |at: usize, node| remove_pod(&view, node, &held[at].key, &held[at].uid.to_string());
         assert!(remove(0, "n1").is_err());
         assert_eq!(text(remove(1, "n1").expect("allowed")), "deleted");
         let ended = text(remove(2, "n1").expect("allowed"));
         assert_eq!(ended["metadata"]["deletionGracePeriodSeconds"], 0);
-        assert_eq!(ended["status"]["phase"], "Failed", "whoever holds its finalizer learns that it has ended");
+        assert_eq!(ended["status"]["phase"], "Failed", "the controller of its finalizer sees a terminal phase");
         assert!(remove(1, "n2").is_err());
     }
 
@@ -396,11 +396,11 @@ mod tests {
         let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "labels": {"os": "linux"}},
             "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
         let (empty, _) = view(&[]);
-        let born = text(register(&empty, "n1", node.clone()).expect("allowed"));
-        assert_eq!(born["metadata"]["annotations"][LINK_ANNOTATION], "true");
+        let created = text(register(&empty, "n1", node.clone()).expect("allowed"));
+        assert_eq!(created["metadata"]["annotations"][LINK_ANNOTATION], "true");
         assert!(register(&empty, "n2", node.clone()).is_err());
         assert!(register(&empty, "n1", pod("n1")).is_err());
-        let mut old = born.clone();
+        let mut old = created.clone();
         old["metadata"]["labels"]["mine"] = "kept".into();
         old["spec"] = json!({"podCIDR": "10.1.0.0/24", "unschedulable": true});
         let (view, held) = view(&[("nodes", old)]);
@@ -411,9 +411,9 @@ mod tests {
         let written = text(register(&view, "n1", next).expect("allowed"));
         assert_eq!(written["metadata"]["labels"], json!({"mine": "kept", "os": "other"}));
         assert_eq!(written["spec"], json!({"podCIDR": "10.1.0.0/24", "unschedulable": true}));
-        let lost = text(unknown(&held[0], "2026-01-01T00:00:00Z").expect("a write"));
+        let lost = text(mark_unknown(&held[0], "2026-01-01T00:00:00Z").expect("a write"));
         assert_eq!(lost["status"]["conditions"][0]["status"], "Unknown");
-        assert!(by_link(&lost));
+        assert!(uses_link(&lost));
     }
 
     #[test]
@@ -436,8 +436,8 @@ mod tests {
             (&empty, node(json!({}), json!({"podCIDR": "10.0.0.0/8"})), "not allowed to set podCIDR"),
             (&empty, node(json!({"labels": {"a": "not a value!"}}), json!({})), "metadata.labels"),
         ] {
-            let told = register(view, "n1", given).expect_err(words);
-            assert!(told.contains(words), "{told}");
+            let message = register(view, "n1", given).expect_err(words);
+            assert!(message.contains(words), "{message}");
         }
         let taints = json!({"taints": [{"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}]});
         assert!(register(&empty, "n1", node(json!({}), taints)).is_ok(), "a new node may keep pods away");
@@ -448,7 +448,7 @@ mod tests {
         let (view, held) = view(&[("pods", pod("n1"))]);
         let (key, uid) = (held[0].key.clone(), held[0].uid.to_string());
         for bad in [json!({"podIPs": "10.0.0.1"}), json!({"phase": 7}), json!({"podIPs": [{"ip": "nowhere"}]})] {
-            assert!(observed(&view, "n1", &key, &uid, bad.clone()).is_err(), "{bad}");
+            assert!(update_status(&view, "n1", &key, &uid, bad.clone()).is_err(), "{bad}");
         }
     }
 
@@ -474,7 +474,7 @@ mod tests {
         let claim = json!({"name": "c", "resourceClaimName": "other"});
         let reported =
             json!({"phase": "Running", "resourceClaimStatuses": [claim], "extendedResourceClaimStatus": claim});
-        let merged = status(&json!({"phase": "Pending"}), reported);
+        let merged = merge_status(&json!({"phase": "Pending"}), reported);
         assert_eq!(merged["phase"], "Running");
         assert!(merged["resourceClaimStatuses"].is_null() && merged["extendedResourceClaimStatus"].is_null());
     }

@@ -1,4 +1,5 @@
-//! What each node is told of the others: where packets for their pods go. Not their whole objects, which would be work by the square.
+//! Extracts from each Node the route that other nodes need: its pod CIDR and address. Sending whole Nodes to all nodes
+//! would be quadratic work.
 use api::object::Object;
 use api::revision::Revision;
 use bytes::Bytes;
@@ -7,15 +8,16 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The name under which nodes are told of them. No kind of the API is called so.
+/// The resource name of routes in node updates. No API resource has this name.
 pub(crate) const ROUTES: &str = "routes";
 
-/// The routes to all nodes, each read once from its Node whoever asks. Pure, but for this memory.
+/// A cache for all sessions, so that each Node revision is parsed once.
 #[derive(Debug, Default)]
-pub(crate) struct Routes(Mutex<BTreeMap<Arc<str>, (Revision, Option<Bytes>)>>);
+pub(crate) struct RouteCache(Mutex<BTreeMap<Arc<str>, (Revision, Option<Bytes>)>>);
 
-impl Routes {
-    /// The route to `node`, as JSON: `{"metadata": {"name": …}, "range": …, "address": …}`. `None`: no packet goes there yet.
+impl RouteCache {
+    /// The route to `node` as JSON: `{"metadata": {"name": …}, "range": …, "address": …}`. `None` until it has a pod
+    /// CIDR and an IPv4 address.
     pub(crate) fn to(&self, node: &Object) -> Option<Bytes> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((revision, route)) = known.get(&node.key.name)
@@ -28,7 +30,7 @@ impl Routes {
         route
     }
 
-    /// The node is gone.
+    /// Drops the route of a deleted node.
     pub(crate) fn forget(&self, node: &str) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(node);
     }

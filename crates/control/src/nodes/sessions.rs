@@ -1,4 +1,4 @@
-//! Which nodes have a session with this member, and since when the others have none. It judges nobody.
+//! Tracks which nodes have a session with this member, and when the others disconnected.
 use api::revision::Millis;
 use link::session::Session;
 use std::collections::BTreeMap;
@@ -7,58 +7,58 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The sessions of this member.
 #[derive(Default)]
-pub(crate) struct Table {
+pub(crate) struct SessionTable {
     inner: Mutex<Inner>,
-    /// No node is let in.
-    shut: AtomicBool,
+    /// New sessions are refused.
+    suspended: AtomicBool,
 }
 
 #[derive(Default)]
 struct Inner {
-    sessions: BTreeMap<String, Connected>,
+    sessions: BTreeMap<String, ConnectedNode>,
     left: BTreeMap<String, rt::Instant>,
-    turns: u64,
+    generations: u64,
 }
 
 /// One node's session.
 #[derive(Clone)]
-pub(crate) struct Connected {
+pub(crate) struct ConnectedNode {
     pub(crate) session: Session,
     pub(crate) since: Millis,
     pub(crate) version: String,
-    turn: u64,
+    generation: u64,
 }
 
-impl Table {
+impl SessionTable {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes the node's session; an older one of the same node ends. Gives the turn to leave with.
-    pub(crate) fn enter(&self, node: &str, session: Session, version: String, now: Millis) -> u64 {
+    /// Registers the node's session and closes its previous one. Returns the generation for `remove`.
+    pub(crate) fn insert(&self, node: &str, session: Session, version: String, now: Millis) -> u64 {
         let mut inner = self.lock();
-        inner.turns += 1;
-        let turn = inner.turns;
-        let connected = Connected { session, since: now, version, turn };
+        inner.generations += 1;
+        let generation = inner.generations;
+        let connected = ConnectedNode { session, since: now, version, generation };
         let older = inner.sessions.insert(node.to_owned(), connected);
         inner.left.remove(node);
         drop(inner);
         if let Some(older) = older {
-            older.session.close("the node has connected anew");
+            older.session.close("replaced by a newer session of this node");
         }
-        turn
+        generation
     }
 
-    /// The session of this turn has ended.
-    pub(crate) fn leave(&self, node: &str, turn: u64, now: rt::Instant) {
+    /// Removes the session unless a newer one has replaced it.
+    pub(crate) fn remove(&self, node: &str, generation: u64, now: rt::Instant) {
         let mut inner = self.lock();
-        if inner.sessions.get(node).is_some_and(|connected| connected.turn == turn) {
+        if inner.sessions.get(node).is_some_and(|connected| connected.generation == generation) {
             inner.sessions.remove(node);
             inner.left.insert(node.to_owned(), now);
         }
     }
 
-    pub(crate) fn get(&self, node: &str) -> Option<Connected> {
+    pub(crate) fn get(&self, node: &str) -> Option<ConnectedNode> {
         self.lock().sessions.get(node).cloned()
     }
 
@@ -66,7 +66,7 @@ impl Table {
         self.lock().sessions.len()
     }
 
-    /// Since when the node has no session: since it left, but not before `from`. `None` if it has one.
+    /// When the node disconnected, but not earlier than `from`. `None` if it has a session.
     pub(crate) fn absent_since(&self, node: &str, from: rt::Instant) -> Option<rt::Instant> {
         let inner = self.lock();
         if inner.sessions.contains_key(node) {
@@ -75,25 +75,24 @@ impl Table {
         Some(inner.left.get(node).copied().unwrap_or(from).max(from))
     }
 
-    /// All sessions end, and nodes are sent to other members until `open`.
-    pub(crate) fn shut(&self, why: &str) {
-        self.shut.store(true, Ordering::Relaxed);
-        self.close_all(why);
+    /// Closes all sessions and refuses new ones until `resume`.
+    pub(crate) fn suspend(&self, reason: &str) {
+        self.suspended.store(true, Ordering::Relaxed);
+        self.close_all(reason);
     }
 
-    pub(crate) fn open(&self) {
-        self.shut.store(false, Ordering::Relaxed);
+    pub(crate) fn resume(&self) {
+        self.suspended.store(false, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_shut(&self) -> bool {
-        self.shut.load(Ordering::Relaxed)
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.suspended.load(Ordering::Relaxed)
     }
 
-    /// All sessions end.
-    pub(crate) fn close_all(&self, why: &str) {
+    pub(crate) fn close_all(&self, reason: &str) {
         let sessions: Vec<Session> = self.lock().sessions.values().map(|connected| connected.session.clone()).collect();
         for session in sessions {
-            session.close(why);
+            session.close(reason);
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Streams to nodes: logs, exec, attach, port-forward (the adapter of the API server's port). To a node with a session here the
-//! stream goes over that session; else through the leader, where nodes have theirs.
-use crate::limits::ASK_MAX;
+//! Opens streams to nodes for the API server: logs, exec, attach and port-forward. A stream uses the node's session
+//! with this member, or is relayed by the leader.
+use crate::limits::REQUEST_TIMEOUT;
 use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
 use api::status::Status;
@@ -20,14 +20,14 @@ impl apiserver::streams::nodes::Nodes for Nodes {
         let (nodes, node) = (self.clone(), node.to_owned());
         async move {
             let (sender, receiver) = nodes.open_ready(&node, head(stream)).await?;
-            Ok(Box::new(Both { sender, receiver }) as Box<dyn Duplex>)
+            Ok(Box::new(DuplexStream { sender, receiver }) as Box<dyn Duplex>)
         }
         .boxed()
     }
 }
 
 impl Nodes {
-    /// Passes on a stream that another member opened to a node which has its session here. What the node answers goes back as it is.
+    /// Relays another member's stream to a node that is connected to this member.
     pub(crate) async fn relay(
         &self,
         node: &str,
@@ -35,49 +35,53 @@ impl Nodes {
         sender: Sender,
         receiver: Receiver,
     ) -> Result<(), LinkError> {
-        let mut asker = Both { sender, receiver };
+        let mut client = DuplexStream { sender, receiver };
         let Some(connected) = self.table.get(node) else {
             let message = no_session(node).message.clone();
-            return asker.sender.json(&StreamReply::Refused { code: 503, message }).await;
+            return client.sender.json(&StreamReply::Refused { code: 503, message }).await;
         };
         let (mut sender, receiver) = connected.session.open().await?;
         sender.json(&stream).await?;
-        let mut node = Both { sender, receiver };
-        // Each direction ends by itself; the peer's errors end both.
-        let copied = tokio::io::copy_bidirectional(&mut asker, &mut node).await;
-        copied.map(|_| ()).map_err(|why| LinkError::Closed(why.to_string()))
+        let mut node = DuplexStream { sender, receiver };
+        // Each direction closes independently; an error closes both.
+        let copied = tokio::io::copy_bidirectional(&mut client, &mut node).await;
+        copied.map(|_| ()).map_err(|error| LinkError::Closed(error.to_string()))
     }
 
     async fn open_ready(&self, node: &str, head: NodeStream) -> Result<(Sender, Receiver), Status> {
-        let gone = |why: LinkError| Status::unavailable(format!("node {node}: {why}"));
+        let unavailable = |error: LinkError| Status::unavailable(format!("node {node}: {error}"));
         let opening = async {
             let (sender, mut receiver) = self.open_any(node, head).await?;
-            let reply: Option<StreamReply> = receiver.json().await.map_err(gone)?;
+            let reply: Option<StreamReply> = receiver.json().await.map_err(unavailable)?;
             match reply {
                 Some(StreamReply::Ready) => Ok((sender, receiver)),
                 Some(StreamReply::Refused { code, message }) => Err(refused(code, message)),
-                None => Err(gone(LinkError::Closed("it gave no answer".into()))),
+                None => Err(unavailable(LinkError::Closed("the stream ended without a reply".into()))),
             }
         };
-        let late = || Status::unavailable(format!("node {node} did not answer in {} seconds", ASK_MAX.as_secs()));
-        rt::timeout(ASK_MAX, opening).await.ok_or_else(late)?
+        let late =
+            || Status::unavailable(format!("node {node} did not answer in {} seconds", REQUEST_TIMEOUT.as_secs()));
+        rt::timeout(REQUEST_TIMEOUT, opening).await.ok_or_else(late)?
     }
 
     async fn open_any(&self, node: &str, head: NodeStream) -> Result<(Sender, Receiver), Status> {
-        let gone = |why: LinkError| Status::unavailable(format!("node {node}: {why}"));
+        let unavailable = |error: LinkError| Status::unavailable(format!("node {node}: {error}"));
         if let Some(connected) = self.table.get(node) {
-            let (mut sender, receiver) = connected.session.open().await.map_err(gone)?;
-            sender.json(&head).await.map_err(gone)?;
+            let (mut sender, receiver) = connected.session.open().await.map_err(unavailable)?;
+            sender.json(&head).await.map_err(unavailable)?;
             return Ok((sender, receiver));
         }
         let elsewhere = if self.member.leading().is_some() { None } else { self.leader_address() };
         let (Some(peers), Some(leader)) = (&self.peers, elsewhere) else { return Err(no_session(node)) };
-        peers.open(&leader, &MemberRequest::NodeStream { node: node.to_owned(), stream: head }).await.map_err(gone)
+        peers
+            .open(&leader, &MemberRequest::NodeStream { node: node.to_owned(), stream: head })
+            .await
+            .map_err(unavailable)
     }
 }
 
 fn no_session(node: &str) -> Status {
-    Status::unavailable(format!("node {node} has no session with the cluster; see whether its agent runs"))
+    Status::unavailable(format!("node {node} has no session with the cluster; check that its agent is running"))
 }
 
 fn refused(code: u16, message: String) -> Status {
@@ -125,12 +129,12 @@ fn head(stream: PodStream) -> NodeStream {
 }
 
 /// Both halves of a stream as one.
-struct Both {
+struct DuplexStream {
     sender: Sender,
     receiver: Receiver,
 }
 
-impl AsyncRead for Both {
+impl AsyncRead for DuplexStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -140,7 +144,7 @@ impl AsyncRead for Both {
     }
 }
 
-impl AsyncWrite for Both {
+impl AsyncWrite for DuplexStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
         Pin::new(&mut self.sender).poll_write(context, bytes)
     }

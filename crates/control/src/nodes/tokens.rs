@@ -1,5 +1,5 @@
-//! Tokens of service accounts for a node's pods: only for a pod that runs there, in the name of its account, bound to the pod. Pure.
-use crate::nodes::report::Refused;
+//! Issues service account tokens for a node's pods. Each token is for the pod's account and is bound to the pod. Pure.
+use crate::nodes::report::Rejection;
 use api::object::Uid;
 use api::object::key::Key;
 use api::revision::Millis;
@@ -7,8 +7,8 @@ use apiserver::authentication::signer::Signer;
 use apiserver::authentication::token_request::{BoundObjectRef, IssuedToken, TokenSpec, issue};
 use store::view::View;
 
-/// What a node asks for.
-pub(crate) struct Asked<'a> {
+/// A node's request for a token.
+pub(crate) struct TokenRequest<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) pod: &'a str,
     pub(crate) uid: &'a str,
@@ -16,41 +16,41 @@ pub(crate) struct Asked<'a> {
     pub(crate) seconds: u64,
 }
 
-/// The token, under the name `id`.
+/// Issues the token with `id` as its identifier.
 pub(crate) fn for_pod(
     view: &View,
     signer: &Signer,
     node: &str,
-    asked: &Asked<'_>,
+    request: &TokenRequest<'_>,
     now: Millis,
     id: u128,
-) -> Result<IssuedToken, Refused> {
-    let key = Key::new("pods", asked.namespace, asked.pod);
-    let pod = view.get_key(&key).ok_or_else(|| format!("{key} is gone"))?;
+) -> Result<IssuedToken, Rejection> {
+    let key = Key::new("pods", request.namespace, request.pod);
+    let pod = view.get_key(&key).ok_or_else(|| format!("{key} not found"))?;
     if pod.facet.field("spec.nodeName") != Some(node) {
         return Err(format!("{key} is not on node {node}"));
     }
-    if Uid::parse(asked.uid) != Some(pod.uid) {
-        return Err(format!("{key} is another now, with uid {}", pod.uid));
+    if Uid::parse(request.uid) != Some(pod.uid) {
+        return Err(format!("{key} was recreated with uid {}", pod.uid));
     }
     let bound = BoundObjectRef {
         api_version: "v1".into(),
         kind: "Pod".into(),
-        name: asked.pod.to_owned(),
-        uid: asked.uid.to_owned(),
+        name: request.pod.to_owned(),
+        uid: request.uid.to_owned(),
     };
     let wanted = TokenSpec {
-        namespace: asked.namespace.to_owned(),
+        namespace: request.namespace.to_owned(),
         account: pod
             .facet
             .field("spec.serviceAccountName")
             .unwrap_or(api::kinds::core::service_account::DEFAULT)
             .to_owned(),
-        audiences: Some(asked.audience.to_owned()).filter(|audience| !audience.is_empty()).into_iter().collect(),
-        seconds: i64::try_from(asked.seconds).unwrap_or(i64::MAX),
+        audiences: Some(request.audience.to_owned()).filter(|audience| !audience.is_empty()).into_iter().collect(),
+        seconds: i64::try_from(request.seconds).unwrap_or(i64::MAX),
         bound: Some(bound),
     };
-    let failed = |why: api::status::Status| format!("failed to fetch token: {}", why.message);
+    let failed = |error: api::status::Status| format!("failed to fetch token: {}", error.message);
     issue(view, signer, wanted, now, id).map_err(failed)
 }
 
@@ -83,14 +83,14 @@ mod tests {
         let uid = write(&member, "pods", pod).await;
         let (view, signer) = (member.view(), Signer::from_seed(&[1; 32]));
         let ask = |node: &str, pod: &str, uid: &str, seconds: u64| {
-            let asked = Asked { namespace: "d", pod, uid, audience: "", seconds };
-            for_pod(&view, &signer, node, &asked, Millis(1_000), 7)
+            let request = TokenRequest { namespace: "d", pod, uid, audience: "", seconds };
+            for_pod(&view, &signer, node, &request, Millis(1_000), 7)
         };
         assert_eq!(ask("n1", "p", &uid, 600).expect("issued").expires, Millis(601_000));
         let table = [
             (ask("n2", "p", &uid, 600), "is not on node n2"),
-            (ask("n1", "q", &uid, 600), "is gone"),
-            (ask("n1", "p", "00000000-0000-0000-0000-000000000001", 600), "is another now"),
+            (ask("n1", "q", &uid, 600), "not found"),
+            (ask("n1", "p", "00000000-0000-0000-0000-000000000001", 600), "was recreated"),
             (ask("n1", "p", &uid, 60), "may not specify a duration less than 10 minutes"),
         ];
         for (refused, words) in table {

@@ -1,6 +1,6 @@
-//! What of a view concerns one node, and what of that has changed. Pure: views and keys in, what to say out.
-//! It speaks of keys, not of steps: whatever happened in between, the node is told how its objects are now.
-use crate::nodes::routes::{ROUTES, Routes};
+//! Computes the updates for one node from a view and the changed keys. Pure. A node receives the current state of its
+//! objects, not each intermediate version.
+use crate::nodes::routes::{ROUTES, RouteCache};
 use api::kinds::core::persistent_volume::bound_claim;
 use api::kinds::core::pod::references::needed_by_node;
 use api::object::Object;
@@ -16,55 +16,55 @@ pub(crate) const PODS: &str = "pods";
 pub(crate) const NODES: &str = "nodes";
 pub(crate) const VOLUMES: &str = "persistentvolumes";
 const CLAIMS: &str = "persistentvolumeclaims";
-/// What concerns every node, whole. Of the nodes each is told of itself, and of the others where their pods are: all of all would be
-/// work by the square.
+/// Resources that every node receives in full. Of other Nodes it receives only routes, because sending all Nodes to all
+/// nodes is quadratic work.
 pub(crate) const SHARED: [&str; 2] = ["services", "endpointslices.discovery.k8s.io"];
-/// What concerns a node if one of its pods names it.
-pub(crate) const NAMED: [&str; 4] = ["configmaps", "secrets", CLAIMS, VOLUMES];
+/// Resources that a node receives only if one of its pods refers to them.
+pub(crate) const REFERENCED: [&str; 4] = ["configmaps", "secrets", CLAIMS, VOLUMES];
 
-/// What concerns every node, whoever names it: where names of other domains are asked for.
+/// The ConfigMap with the upstream DNS servers, which every node receives.
 fn dns_settings() -> Key {
     Key::new("configmaps", "kube-system", "kube-dns")
 }
 
-/// What one node is told.
+/// One update for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NodeUpdate {
     Set(Arc<Object>),
     /// The route to another node, as JSON.
     Route(Bytes),
-    Gone(Key),
+    Delete(Key),
 }
 
-/// What one node has been told.
+/// Tracks what one node has received.
 #[derive(Debug)]
 pub(crate) struct Feed {
     node: String,
-    routes: Arc<Routes>,
-    /// The routes to other nodes that it holds.
-    led: BTreeMap<Arc<str>, Bytes>,
-    /// The objects it holds, as of which revision.
+    routes: Arc<RouteCache>,
+    /// The routes that the node has.
+    sent_routes: BTreeMap<Arc<str>, Bytes>,
+    /// The objects that the node has, with their revisions.
     held: BTreeMap<Key, Revision>,
-    /// What each of its pods names.
+    /// The objects to which each of its pods and claims refers.
     named: BTreeMap<Key, BTreeSet<Key>>,
-    /// How many of its pods name it.
+    /// The number of references to each object.
     counts: BTreeMap<Key, usize>,
 }
 
 impl Feed {
-    pub(crate) fn new(node: &str, routes: &Arc<Routes>) -> Self {
-        let led = BTreeMap::new();
+    pub(crate) fn new(node: &str, routes: &Arc<RouteCache>) -> Self {
+        let sent_routes = BTreeMap::new();
         Self {
             node: node.to_owned(),
             routes: routes.clone(),
-            led,
+            sent_routes,
             held: BTreeMap::new(),
             named: BTreeMap::new(),
             counts: BTreeMap::new(),
         }
     }
 
-    /// Everything that concerns the node.
+    /// The updates for a full resync.
     pub(crate) fn full(&mut self, view: &View) -> Vec<NodeUpdate> {
         *self = Self::new(&self.node, &self.routes);
         let mine: Vec<Key> = view.list_by_field(PODS, "spec.nodeName", &self.node).map(|pod| pod.key.clone()).collect();
@@ -74,59 +74,59 @@ impl Feed {
         self.changed(view, keys)
     }
 
-    /// The node already holds what concerned it at an earlier revision; `since` are the keys that have changed since then.
+    /// The updates for a node that has the state of an earlier revision. `since` has the keys that changed after it.
     pub(crate) fn resume(&mut self, view: &View, since: BTreeSet<Key>) -> Vec<NodeUpdate> {
-        // What has not changed it holds: as if it had been told.
+        // Mark everything as sent; the changed keys are unmarked below.
         drop(self.full(view));
-        let mut say = Vec::new();
+        let mut updates = Vec::new();
         let mut again = BTreeSet::new();
         for key in since {
-            if self.is_other(&key) {
-                if self.led.remove(&key.name).is_none() {
-                    say.push(NodeUpdate::Gone(Key::new(ROUTES, "", &key.name)));
+            if self.is_other_node(&key) {
+                if self.sent_routes.remove(&key.name).is_none() {
+                    updates.push(NodeUpdate::Delete(Key::new(ROUTES, "", &key.name)));
                 }
                 again.insert(key);
                 continue;
             }
             if self.held.remove(&key).is_none() {
-                // The name of a Secret that no pod here names is none of this node's business.
-                if !NAMED.contains(&&*key.resource) || key == dns_settings() {
-                    say.push(NodeUpdate::Gone(key));
+                // Do not reveal the names of Secrets that no pod of this node uses.
+                if !REFERENCED.contains(&&*key.resource) || key == dns_settings() {
+                    updates.push(NodeUpdate::Delete(key));
                 }
                 continue;
             }
-            // A pod that is new to the node may name what it has never seen.
+            // A new pod may refer to objects that the node has never received.
             for named in self.named.get(&key).into_iter().flatten() {
                 self.held.remove(named);
                 again.insert(named.clone());
             }
             again.insert(key);
         }
-        say.extend(self.changed(view, again));
-        say
+        updates.extend(self.changed(view, again));
+        updates
     }
 
-    /// What to say after the objects at `keys` have changed, whatever they were. What a pod names goes before the pod.
+    /// The updates after `keys` have changed. Referenced objects are sent before their pods.
     pub(crate) fn changed(&mut self, view: &View, keys: BTreeSet<Key>) -> Vec<NodeUpdate> {
-        // First what is named by all that changed, then what follows from it: of two pods that name one ConfigMap the first may go and the
-        // second come in the same step, and then the ConfigMap stays.
-        let mut asked = keys;
-        let mut naming: BTreeSet<Key> = asked.iter().filter(|key| names_others(key)).cloned().collect();
+        // Update all references first. If one pod of a ConfigMap is deleted and another is added in the same step, the
+        // ConfigMap must stay.
+        let mut affected = keys;
+        let mut naming: BTreeSet<Key> = affected.iter().filter(|key| has_references(key)).cloned().collect();
         while let Some(key) = naming.pop_first() {
-            let touched = self.name(&key, view.get_key(&key).filter(|object| self.concerns(object)));
-            naming.extend(touched.iter().filter(|key| names_others(key)).cloned());
-            asked.extend(touched);
+            let touched = self.track_references(&key, view.get_key(&key).filter(|object| self.concerns(object)));
+            naming.extend(touched.iter().filter(|key| has_references(key)).cloned());
+            affected.extend(touched);
         }
-        let (mut sets, mut pods, mut pods_gone, mut gone) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for key in asked {
-            if self.is_other(&key) {
-                sets.extend(self.lead(view, &key));
+        let (mut sets, mut pods, mut deleted_pods, mut deleted) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for key in affected {
+            if self.is_other_node(&key) {
+                sets.extend(self.route_update(view, &key));
                 continue;
             }
             let pod = &*key.resource == PODS;
             match view.get_key(&key).filter(|object| self.concerns(object)) {
                 None if self.held.remove(&key).is_some() => {
-                    if pod { &mut pods_gone } else { &mut gone }.push(NodeUpdate::Gone(key));
+                    if pod { &mut deleted_pods } else { &mut deleted }.push(NodeUpdate::Delete(key));
                 }
                 Some(object) if self.held.get(&key).is_none_or(|held| *held < object.revision) => {
                     self.held.insert(key, object.revision);
@@ -136,28 +136,28 @@ impl Feed {
             }
         }
         sets.append(&mut pods);
-        sets.append(&mut pods_gone);
-        sets.append(&mut gone);
+        sets.append(&mut deleted_pods);
+        sets.append(&mut deleted);
         sets
     }
 
-    fn is_other(&self, key: &Key) -> bool {
+    fn is_other_node(&self, key: &Key) -> bool {
         &*key.resource == NODES && *key.name != *self.node
     }
 
-    /// What to say of the route to another node, if it is another than before.
-    fn lead(&mut self, view: &View, key: &Key) -> Option<NodeUpdate> {
+    /// The update for the route to another node, if it has changed.
+    fn route_update(&mut self, view: &View, key: &Key) -> Option<NodeUpdate> {
         let node = view.get_key(key);
         if node.is_none() {
             self.routes.forget(&key.name);
         }
         match node.and_then(|node| self.routes.to(node)) {
-            Some(route) if self.led.get(&key.name) == Some(&route) => None,
+            Some(route) if self.sent_routes.get(&key.name) == Some(&route) => None,
             Some(route) => {
-                self.led.insert(key.name.clone(), route.clone());
+                self.sent_routes.insert(key.name.clone(), route.clone());
                 Some(NodeUpdate::Route(route))
             }
-            None => self.led.remove(&key.name).map(|_| NodeUpdate::Gone(Key::new(ROUTES, "", &key.name))),
+            None => self.sent_routes.remove(&key.name).map(|_| NodeUpdate::Delete(Key::new(ROUTES, "", &key.name))),
         }
     }
 
@@ -174,8 +174,8 @@ impl Feed {
         }
     }
 
-    /// Notes what the pod or claim at `key` names now; gives the keys whose concern may have changed by that.
-    fn name(&mut self, key: &Key, object: Option<&Arc<Object>>) -> BTreeSet<Key> {
+    /// Records the references of the pod or claim at `key`, and returns those that were added or removed.
+    fn track_references(&mut self, key: &Key, object: Option<&Arc<Object>>) -> BTreeSet<Key> {
         let now = object.map(|object| named_by(object)).unwrap_or_default();
         let before = self.named.remove(key).unwrap_or_default();
         for named in now.difference(&before) {
@@ -197,8 +197,8 @@ impl Feed {
     }
 }
 
-/// Whether objects at this key name others: pods do, and a claim leads on to its volume.
-fn names_others(key: &Key) -> bool {
+/// Pods refer to other objects, and a claim refers to its volume.
+fn has_references(key: &Key) -> bool {
     [PODS, CLAIMS].contains(&&*key.resource)
 }
 
@@ -263,13 +263,13 @@ mod tests {
         }
     }
 
-    fn told(say: &[NodeUpdate]) -> Vec<String> {
-        let word = |say: &NodeUpdate| match say {
+    fn describe(updates: &[NodeUpdate]) -> Vec<String> {
+        let word = |updates: &NodeUpdate| match updates {
             NodeUpdate::Set(object) => format!("set {}", object.key),
             NodeUpdate::Route(route) => format!("route {}", String::from_utf8_lossy(route)),
-            NodeUpdate::Gone(key) => format!("gone {key}"),
+            NodeUpdate::Delete(key) => format!("gone {key}"),
         };
-        say.iter().map(word).collect()
+        updates.iter().map(word).collect()
     }
 
     fn one(key: &Key) -> BTreeSet<Key> {
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn of_the_other_nodes_each_is_told_the_route_alone() {
+    fn a_node_receives_only_the_routes_of_other_nodes() {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
         let node = |ready: &str, address: &str| {
@@ -293,24 +293,24 @@ mod tests {
             let route = json!({"metadata": {"name": "n2"}, "range": "10.244.1.0/24", "address": address});
             format!("route {route}")
         };
-        assert_eq!(told(&feed.full(&world.state.view())), ["set nodes/n1"], "n2 has no range yet");
+        assert_eq!(describe(&feed.full(&world.state.view())), ["set nodes/n1"], "n2 has no range yet");
         let both = BTreeSet::from([mine.clone(), other.clone()]);
         world.write(NODES, "", "n2", node("True", "10.0.0.2"));
-        assert_eq!(told(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.2")]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.2")]);
         world.write(NODES, "", "n2", node("False", "10.0.0.2"));
-        assert_eq!(told(&feed.changed(&world.state.view(), both.clone())), Vec::<String>::new(), "still there");
+        assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), Vec::<String>::new(), "still there");
         world.write(NODES, "", "n2", node("True", "10.0.0.3"));
-        assert_eq!(told(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.3")]);
-        let resumed = told(&feed.resume(&world.state.view(), both.clone()));
+        assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.3")]);
+        let resumed = describe(&feed.resume(&world.state.view(), both.clone()));
         assert_eq!(resumed, ["set nodes/n1".to_owned(), route("10.0.0.3")]);
         world.write(NODES, "", "n1", None);
         world.write(NODES, "", "n2", None);
-        assert_eq!(told(&feed.changed(&world.state.view(), both.clone())), ["gone routes/n2", "gone nodes/n1"]);
-        assert_eq!(told(&feed.resume(&world.state.view(), both)), ["gone nodes/n1", "gone routes/n2"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), ["gone routes/n2", "gone nodes/n1"]);
+        assert_eq!(describe(&feed.resume(&world.state.view(), both)), ["gone nodes/n1", "gone routes/n2"]);
     }
 
     #[test]
-    fn a_node_is_told_of_its_pods_and_what_they_name_and_no_more() {
+    fn a_node_receives_only_its_pods_and_their_references() {
         let mut world = World::new();
         world.map("used", "1");
         world.map("unused", "1");
@@ -318,18 +318,18 @@ mod tests {
         world.pod("theirs", "n2", "unused");
         world.write("services", "ns", "s", Some(json!({"apiVersion": "v1", "kind": "Service"})));
         let mut feed = Feed::new("n1", &Arc::default());
-        let said = feed.full(&world.state.view());
-        assert_eq!(told(&said), ["set configmaps/ns/used", "set services/ns/s", "set pods/ns/mine"]);
-        // A change of what nobody here names is no news; one of what is named is.
+        let updates = feed.full(&world.state.view());
+        assert_eq!(describe(&updates), ["set configmaps/ns/used", "set services/ns/s", "set pods/ns/mine"]);
+        // Only changes to referenced objects are sent.
         let unused = world.map("unused", "2");
         assert_eq!(feed.changed(&world.state.view(), one(&unused)), []);
         let used = world.map("used", "2");
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&used))), ["set configmaps/ns/used"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&used))), ["set configmaps/ns/used"]);
         assert_eq!(feed.changed(&world.state.view(), one(&used)), [], "said once");
     }
 
     #[test]
-    fn every_node_is_told_how_names_are_asked_for() {
+    fn every_node_receives_the_dns_settings() {
         let mut world = World::new();
         let settings = world.write(
             "configmaps",
@@ -338,29 +338,38 @@ mod tests {
             Some(json!({"apiVersion": "v1", "kind": "ConfigMap"})),
         );
         let mut feed = Feed::new("n1", &Arc::default());
-        assert_eq!(told(&feed.full(&world.state.view())), ["set configmaps/kube-system/kube-dns"]);
+        assert_eq!(describe(&feed.full(&world.state.view())), ["set configmaps/kube-system/kube-dns"]);
         world.write("configmaps", "kube-system", "kube-dns", None);
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&settings))), ["gone configmaps/kube-system/kube-dns"]);
-        assert_eq!(told(&feed.resume(&world.state.view(), one(&settings))), ["gone configmaps/kube-system/kube-dns"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), one(&settings))),
+            ["gone configmaps/kube-system/kube-dns"]
+        );
+        assert_eq!(
+            describe(&feed.resume(&world.state.view(), one(&settings))),
+            ["gone configmaps/kube-system/kube-dns"]
+        );
     }
 
     #[test]
-    fn what_is_named_comes_before_the_pod_and_goes_with_the_last() {
+    fn a_reference_precedes_its_first_pod_and_is_removed_after_its_last() {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
         world.map("m", "1");
         let first = world.pod("a", "n1", "m");
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&first))), ["set configmaps/ns/m", "set pods/ns/a"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&first))), ["set configmaps/ns/m", "set pods/ns/a"]);
         let second = world.pod("b", "n1", "m");
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&second))), ["set pods/ns/b"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&second))), ["set pods/ns/b"]);
         world.write("pods", "ns", "a", None);
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&first))), ["gone pods/ns/a"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&first))), ["gone pods/ns/a"]);
         world.write("pods", "ns", "b", None);
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&second))), ["gone pods/ns/b", "gone configmaps/ns/m"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), one(&second))),
+            ["gone pods/ns/b", "gone configmaps/ns/m"]
+        );
     }
 
     #[test]
-    fn what_the_next_pod_names_stays_when_the_last_one_goes_at_the_same_moment() {
+    fn a_reference_stays_when_its_pod_is_replaced_in_one_step() {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
         world.map("m", "1");
@@ -369,17 +378,17 @@ mod tests {
         world.write("pods", "ns", "a", None);
         let second = world.pod("b", "n1", "m");
         let both = BTreeSet::from([first, second]);
-        assert_eq!(told(&feed.changed(&world.state.view(), both)), ["set pods/ns/b", "gone pods/ns/a"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), both)), ["set pods/ns/b", "gone pods/ns/a"]);
     }
 
     #[test]
-    fn a_map_that_comes_after_its_pod_is_told_of() {
+    fn a_config_map_created_after_its_pod_is_sent() {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
         let pod = world.pod("a", "n1", "late");
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&pod))), ["set pods/ns/a"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&pod))), ["set pods/ns/a"]);
         let map = world.map("late", "1");
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&map))), ["set configmaps/ns/late"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&map))), ["set configmaps/ns/late"]);
     }
 
     #[test]
@@ -394,40 +403,40 @@ mod tests {
         let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]);
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"nodeName": "n1", "volumes": volumes}});
         let pod = world.write("pods", "ns", "p", Some(pod));
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&pod))), ["set pods/ns/p"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&pod))), ["set pods/ns/p"]);
         let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": {"volumeName": "pv"}});
         let claim = world.write("persistentvolumeclaims", "ns", "c", Some(claim));
-        let said = feed.changed(&world.state.view(), one(&claim));
-        assert_eq!(told(&said), ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv"]);
+        let updates = feed.changed(&world.state.view(), one(&claim));
+        assert_eq!(describe(&updates), ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv"]);
         // The node must not see a volume that is bound to another claim.
         let volume = world.write(VOLUMES, "", "pv", bound_to("other"));
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&volume))), ["gone persistentvolumes/pv"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&volume))), ["gone persistentvolumes/pv"]);
     }
 
     #[test]
-    fn after_a_pause_only_what_changed_is_said() {
+    fn resuming_sends_only_changes() {
         let mut world = World::new();
         world.map("m", "1");
         world.pod("kept", "n1", "m");
-        let gone = world.pod("gone", "n1", "m");
+        let deleted = world.pod("gone", "n1", "m");
         world.map("fresh", "1");
         world.write("pods", "ns", "gone", None);
         let new = world.pod("new", "n1", "fresh");
         let mut feed = Feed::new("n1", &Arc::default());
-        let said = feed.resume(&world.state.view(), BTreeSet::from([gone, new]));
-        assert_eq!(told(&said), ["gone pods/ns/gone", "set configmaps/ns/fresh", "set pods/ns/new"]);
-        // And from then on as ever.
+        let updates = feed.resume(&world.state.view(), BTreeSet::from([deleted, new]));
+        assert_eq!(describe(&updates), ["gone pods/ns/gone", "set configmaps/ns/fresh", "set pods/ns/new"]);
+        // Later changes are sent as usual.
         let map = world.map("m", "2");
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&map))), ["set configmaps/ns/m"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&map))), ["set configmaps/ns/m"]);
     }
 
     #[test]
-    fn a_pod_that_moves_away_goes() {
+    fn a_pod_that_moves_to_another_node_is_removed() {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
         let pod = world.pod("a", "n1", "m");
         feed.full(&world.state.view());
         world.pod("a", "n2", "m");
-        assert_eq!(told(&feed.changed(&world.state.view(), one(&pod))), ["gone pods/ns/a"]);
+        assert_eq!(describe(&feed.changed(&world.state.view(), one(&pod))), ["gone pods/ns/a"]);
     }
 }

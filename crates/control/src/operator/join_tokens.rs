@@ -1,5 +1,5 @@
-//! Join tokens in the cluster's own state: a Secret each, of the type and name that Kubernetes' bootstrap tokens have, but with a
-//! keyed hash in the place of the secret. Each lets in one machine.
+//! Join tokens, each valid for one machine. They are stored as Secrets with the type and name of Kubernetes' bootstrap
+//! tokens, but with a keyed hash instead of the secret.
 use api::command::{Change, Condition, Outcome, Write};
 use api::object::key::Key;
 use api::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
@@ -17,7 +17,7 @@ use store::view::View;
 use crate::submit::{Actor, command, submit};
 
 const NAMESPACE: &str = "kube-system";
-/// What the Secret holds of the machine that joined with the token: its name, and the hash of its public key.
+/// Keys for the name and the public key hash of the machine that used the token.
 const USED_BY: &str = "used-by";
 const USED_KEY: &str = "used-key";
 
@@ -25,10 +25,10 @@ fn key(id: &str) -> Key {
     Key::new("secrets", NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
 }
 
-/// Makes a token and keeps its hash; for a member that takes the place of another, with that one's id.
+/// Creates a token and stores its hash. `replaces` is the ID of the member that the new one replaces.
 ///
 /// # Errors
-/// If the log cannot be reached.
+/// If the write cannot be committed.
 pub(crate) async fn create(
     member: &Member,
     by: Actor<'_>,
@@ -39,7 +39,7 @@ pub(crate) async fn create(
 ) -> Result<Token, Status> {
     let pin = authority.pin().map_err(|why| Status::internal(why.to_string()))?;
     let expires = Millis(rt::wall().saturating_add(valid_ms));
-    // A secret: every bit unpredictable.
+    // All 128 bits must be unpredictable.
     let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
     let token = Token::new(role, secret, rt::random(), expires, pin);
     let object = object(&token, &token.to_stored(&authority.token_key(), replaces));
@@ -48,8 +48,8 @@ pub(crate) async fn create(
     let read = member.view().revision();
     match submit(member, by, read, writes).await {
         Ok(Outcome::Done { .. }) => Ok(token),
-        Ok(Outcome::Refused { .. }) => Err(Status::unavailable("another token has this id; ask again")),
-        Err(error) => Err(Status::unavailable(format!("the token was not kept: {error}"))),
+        Ok(Outcome::Refused { .. }) => Err(Status::unavailable("another token has the same random ID; retry")),
+        Err(error) => Err(Status::unavailable(format!("cannot store the token: {error}"))),
     }
 }
 
@@ -73,7 +73,7 @@ fn text(secret: &Value, member: &str) -> Option<String> {
     String::from_utf8(STANDARD.decode(secret["data"][member].as_str()?).ok()?).ok()
 }
 
-/// What is kept of the token with this id.
+/// The stored record of a token.
 pub(crate) fn kept(view: &View, id: &str) -> Option<StoredToken> {
     let secret = view.get_key(&key(id))?.value();
     Some(StoredToken {
@@ -84,11 +84,12 @@ pub(crate) fn kept(view: &View, id: &str) -> Option<StoredToken> {
     })
 }
 
-/// Notes in the log that `name` joins with the token, over this public key (PEM). The same machine may ask again: its first answer may be lost.
+/// Marks the token as used by `name` with this public key (PEM). The same machine may retry, because the first response
+/// may be lost.
 ///
 /// # Errors
-/// If another machine has used it, or the log cannot be reached.
-pub(crate) async fn spend(
+/// If another machine has used the token, or the write cannot be committed.
+pub(crate) async fn redeem(
     member: &Member,
     view: &View,
     token: &Token,
@@ -97,7 +98,7 @@ pub(crate) async fn spend(
 ) -> Result<(), LinkError> {
     let used = |by: &str| LinkError::Token(format!("it was used by {by}; make a new one with `rutter token`"));
     let key = key(&token.id);
-    let secret = view.get_key(&key).ok_or_else(|| used("somebody"))?;
+    let secret = view.get_key(&key).ok_or_else(|| used("another machine"))?;
     let (mut value, fingerprint) = (secret.value(), blake3::hash(public_pem.as_bytes()).to_hex().to_string());
     if let Some(by) = text(&value, USED_BY) {
         let same = by == name && text(&value, USED_KEY).as_deref() == Some(&fingerprint);
@@ -105,18 +106,18 @@ pub(crate) async fn spend(
     }
     value["data"][USED_BY] = STANDARD.encode(name).into();
     value["data"][USED_KEY] = STANDARD.encode(fingerprint).into();
-    let body = api::kinds::body("secrets", &value).map_err(|why| LinkError::Refused(why.to_string()))?;
+    let body = api::kinds::body("secrets", &value).map_err(|error| LinkError::Refused(error.to_string()))?;
     let writes = vec![Write { key, condition: Condition::Revision(secret.revision), change: Change::Put(body) }];
     let (actor, role) = (format!("system:bootstrap:{}", token.id), token.role.text());
     let by = Actor { actor: &actor, agent: "rutter" };
     match command(member, by, view.revision(), &format!("{role} {name} joins"), writes).await {
         Ok(Outcome::Done { .. }) => Ok(()),
         Ok(Outcome::Refused { .. }) => Err(used("another machine at the same moment")),
-        Err(why) => Err(LinkError::Refused(format!("the log cannot be written at the moment ({why}); try again"))),
+        Err(error) => Err(LinkError::Refused(format!("the log cannot be written at the moment ({error}); try again"))),
     }
 }
 
-/// The tokens that are kept, without what could be used.
+/// Lists the stored tokens without their hashes.
 pub(crate) fn list(view: &View) -> Vec<Value> {
     let names =
         view.list("secrets", Some(NAMESPACE)).filter_map(|secret| secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX));
@@ -160,13 +161,13 @@ mod tests {
         let authority = Authority::generate("c", Millis(rt::wall())).expect("founds");
         let token = create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
         let before = member.view();
-        let spend = async |view: &View, name: &str, key: &str| spend(&member, view, &token, name, key).await;
+        let spend = async |view: &View, name: &str, key: &str| redeem(&member, view, &token, name, key).await;
         assert_eq!(spend(&before, "m2", "a key").await, Ok(()));
         assert_eq!(spend(&member.view(), "m2", "a key").await, Ok(()), "the answer may have been lost");
-        // By another, with another key, and by one that saw the token before it was used.
+        // Another name, another key, and a view from before the token was used.
         for (view, name, key) in [(&member.view(), "m3", "a key"), (&member.view(), "m2", "b"), (&before, "m3", "b")] {
-            let told = spend(view, name, key).await.expect_err("it is used").to_string();
-            assert!(told.contains("it was used by"), "{told}");
+            let message = spend(view, name, key).await.expect_err("it is used").to_string();
+            assert!(message.contains("it was used by"), "{message}");
         }
         let list = list(&member.view());
         assert_eq!(list[0]["usedBy"], "m2");

@@ -1,5 +1,5 @@
-//! A load on the log, made inside the member: many writers, each write a new object. For measuring; unless it is told to keep them,
-//! it takes its objects away again.
+//! A load generator for benchmarks that runs inside the member: concurrent writers create ConfigMaps directly in the
+//! log, and delete them afterwards unless `keep` is set.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::submit::{Actor, submit};
 use api::command::{Change, Condition, Outcome, Write};
@@ -11,44 +11,44 @@ use std::time::Duration;
 
 const LOAD: Actor<'static> = Actor { actor: MEMBER_ACTOR, agent: "load" };
 
-/// What may be asked for.
+/// Limits of the parameters.
 const CLIENTS_MAX: u64 = 4_096;
 const SIZE_MAX: u64 = 1024 * 1024;
 const SECONDS_MAX: u64 = 600;
 const OBJECTS_MAX: u64 = 10_000_000;
-/// After a write that failed.
+/// The delay after a failed write.
 const PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) struct Load {
-    /// Writers.
+    /// The number of concurrent writers.
     pub(crate) clients: u64,
-    /// About how many bytes an object has.
+    /// The approximate size of an object in bytes.
     pub(crate) size: u64,
     pub(crate) seconds: u64,
-    /// Ends when so many objects are made, if that is sooner.
+    /// Stop early after this many objects.
     pub(crate) objects: Option<u64>,
     pub(crate) keep: bool,
 }
 
 #[derive(Default)]
-struct Measured {
+struct Measurements {
     latencies_us: Vec<u64>,
     errors: u64,
     error: Option<String>,
 }
 
-/// Runs the load.
+/// Runs the load and returns the measurements.
 ///
 /// # Errors
-/// If more is asked for than may be.
+/// If a parameter is out of range.
 pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
-    let lawful = (1..=CLIENTS_MAX).contains(&load.clients)
+    let in_range = (1..=CLIENTS_MAX).contains(&load.clients)
         && load.size <= SIZE_MAX
         && (1..=SECONDS_MAX).contains(&load.seconds)
         && load.objects.is_none_or(|objects| (1..=OBJECTS_MAX).contains(&objects));
-    if !lawful {
+    if !in_range {
         return Err(Status::bad_request(format!(
-            "a load may have clients 1 to {CLIENTS_MAX}, size to {SIZE_MAX}, seconds 1 to {SECONDS_MAX}, objects 1 to {OBJECTS_MAX}"
+            "load parameters out of range: use clients 1 to {CLIENTS_MAX}, size up to {SIZE_MAX}, seconds 1 to {SECONDS_MAX}, objects 1 to {OBJECTS_MAX}"
         )));
     }
     let began = rt::now();
@@ -56,27 +56,29 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
     let salt = format!("load-{:x}", rt::random());
     let writers: Vec<_> = (0..load.clients)
         .map(|client| {
-            // The objects are shared out; the first writers make the rest.
+            // Divide the objects evenly; the first writers take the remainder.
             let share = load.objects.map(|all| all / load.clients + u64::from(client < all % load.clients));
-            let lane = Lane { member: member.clone(), name: format!("{salt}-{client}"), size: load.size };
-            rt::spawn("load", async move { lane.write(end, share.unwrap_or(u64::MAX)).await })
+            let load_writer = LoadWriter { member: member.clone(), name: format!("{salt}-{client}"), size: load.size };
+            rt::spawn("load", async move { load_writer.write(end, share.unwrap_or(u64::MAX)).await })
         })
         .collect();
-    let mut all = Measured::default();
-    let mut made = Vec::new();
+    let mut all = Measurements::default();
+    let mut created = Vec::new();
     for writer in writers {
-        let Ok((lane, measured)) = writer.await else { continue };
-        made.push((lane, measured.latencies_us.len() as u64));
+        let Ok((load_writer, measured)) = writer.await else { continue };
+        created.push((load_writer, measured.latencies_us.len() as u64));
         all.latencies_us.extend(measured.latencies_us);
         all.errors += measured.errors;
         all.error = all.error.or(measured.error);
     }
     let elapsed = rt::now().since(began).as_micros();
     if !load.keep {
-        let lanes = made.into_iter().map(|(lane, made)| rt::spawn("load", async move { lane.delete(made).await }));
-        for lane in lanes.collect::<Vec<_>>() {
-            // What could not be deleted stays; the figures stand.
-            let _ = lane.await;
+        let cleanups = created
+            .into_iter()
+            .map(|(load_writer, created)| rt::spawn("load", async move { load_writer.delete(created).await }));
+        for load_writer in cleanups.collect::<Vec<_>>() {
+            // A failed cleanup does not affect the measurements.
+            let _ = load_writer.await;
         }
     }
     Ok(json!({
@@ -85,16 +87,15 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
     }))
 }
 
-/// One writer.
-struct Lane {
+struct LoadWriter {
     member: Member,
     name: String,
     size: u64,
 }
 
-impl Lane {
-    async fn write(self, end: rt::Instant, share: u64) -> (Self, Measured) {
-        let mut measured = Measured::default();
+impl LoadWriter {
+    async fn write(self, end: rt::Instant, share: u64) -> (Self, Measurements) {
+        let mut measured = Measurements::default();
         let filler = "x".repeat(usize::try_from(self.size).unwrap_or(0));
         while (measured.latencies_us.len() as u64) < share && rt::now() < end {
             let key = self.key(measured.latencies_us.len() as u64);
@@ -106,9 +107,9 @@ impl Lane {
                 Ok(()) => {
                     measured.latencies_us.push(u64::try_from(rt::now().since(began).as_micros()).unwrap_or(u64::MAX));
                 }
-                Err(why) => {
+                Err(error) => {
                     measured.errors += 1;
-                    measured.error.get_or_insert(why);
+                    measured.error.get_or_insert(error);
                     rt::sleep(PAUSE).await;
                 }
             }
@@ -116,9 +117,9 @@ impl Lane {
         (self, measured)
     }
 
-    async fn delete(self, made: u64) {
-        for number in 0..made {
-            // Nobody is told: it is litter.
+    async fn delete(self, created: u64) {
+        for number in 0..created {
+            // Cleanup is best effort.
             let _ = self.put(&self.key(number), Condition::Exists, Change::Delete).await;
         }
     }

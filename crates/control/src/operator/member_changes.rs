@@ -1,5 +1,5 @@
-//! Who is a member, as the operator changes it: remove, replace, hand over. Before anybody is taken away it asks who answers, so that
-//! a majority stays. It changes nothing by itself.
+//! Operator requests to remove or replace a member and to transfer leadership. Removal and replacement first check that
+//! a healthy quorum remains.
 use crate::operator::Operator;
 use crate::submit::{Actor, record_membership_change};
 use api::status::Status;
@@ -8,115 +8,114 @@ use futures::future::join_all;
 use link::token::Role;
 use serde_json::{Value, json};
 
-/// A voting member, and whether it answers and is well.
+/// A voting member, and whether it is reachable and healthy.
 #[derive(Clone, Copy)]
 struct Voter {
     id: u64,
-    well: bool,
+    healthy: bool,
 }
 
-/// What is to become of a member.
+/// How a member leaves the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    /// It votes until it is out, and there is one voter fewer.
+enum Departure {
+    /// It votes until the change commits; afterwards there is one voter fewer.
     Removed,
-    /// It may be stopped at once; another gets its vote once it has caught up.
+    /// It may be stopped at once. The replacement gets its vote after catching up.
     Replaced,
 }
 
-/// Whether a majority stays through the change; if not, how many voters answer of how many, and how many are needed.
-fn lacking(voters: &[Voter], gone: u64, fate: Fate) -> Option<(usize, usize, usize)> {
-    let well = |voter: &&Voter| voter.well;
-    let rest: Vec<Voter> = voters.iter().copied().filter(|voter| voter.id != gone).collect();
-    let well_rest = rest.iter().filter(well).count();
-    let short = |well: usize, of: usize| {
+/// Returns `None` if a quorum remains throughout the change, else the numbers of healthy, all and needed voters.
+fn missing_quorum(voters: &[Voter], leaving: u64, departure: Departure) -> Option<(usize, usize, usize)> {
+    let healthy = |voter: &&Voter| voter.healthy;
+    let rest: Vec<Voter> = voters.iter().copied().filter(|voter| voter.id != leaving).collect();
+    let healthy_rest = rest.iter().filter(healthy).count();
+    let short = |healthy: usize, of: usize| {
         let needed = of / 2 + 1;
-        (well < needed).then_some((well, of, needed))
+        (healthy < needed).then_some((healthy, of, needed))
     };
-    match fate {
-        Fate::Replaced if rest.len() == voters.len() => short(well_rest, rest.len()),
-        Fate::Replaced => short(well_rest, voters.len()),
-        Fate::Removed => {
-            // What is to be decided now, then what is to be decided later.
-            short(voters.iter().filter(well).count(), voters.len()).or_else(|| short(well_rest, rest.len()))
+    match departure {
+        Departure::Replaced if rest.len() == voters.len() => short(healthy_rest, rest.len()),
+        Departure::Replaced => short(healthy_rest, voters.len()),
+        Departure::Removed => {
+            // The old configuration must commit the change, and the new one must work afterwards.
+            short(voters.iter().filter(healthy).count(), voters.len()).or_else(|| short(healthy_rest, rest.len()))
         }
     }
 }
 
 impl Operator {
-    /// The member of this name; the one with a vote, if another is about to take its place.
-    fn named(&self, name: &str) -> Result<MemberInfo, Status> {
-        let named = self.door.member.members().into_iter().filter(|standing| standing.info.name == name);
-        let found = named.max_by_key(|standing| standing.voter);
+    /// Finds a member by name. During a replacement it prefers the voter.
+    fn find_member(&self, name: &str) -> Result<MemberInfo, Status> {
+        let named = self.link_server.member.members().into_iter().filter(|entry| entry.info.name == name);
+        let found = named.max_by_key(|entry| entry.voter);
         let unknown = || {
             let names: Vec<String> =
-                self.door.member.members().into_iter().map(|standing| standing.info.name).collect();
-            Status::new(404, "NotFound", format!("there is no member {name:?}, but {}", names.join(", ")))
+                self.link_server.member.members().into_iter().map(|entry| entry.info.name).collect();
+            Status::new(404, "NotFound", format!("there is no member {name:?}; the members are {}", names.join(", ")))
         };
-        found.map(|standing| standing.info).ok_or_else(unknown)
+        found.map(|entry| entry.info).ok_or_else(unknown)
     }
 
-    /// Asks every voter how it is.
+    /// Queries the health of all voters.
     async fn voters(&self) -> Vec<Voter> {
-        let standings = self.door.member.members();
-        let voters = standings.iter().filter(|standing| standing.voter);
-        let asked = voters.map(|standing| async {
-            let well = self.status_of(standing).await.is_ok_and(|status| status.health == "well");
-            Voter { id: standing.info.id, well }
+        let membership = self.link_server.member.members();
+        let voters = membership.iter().filter(|entry| entry.voter);
+        let asked = voters.map(|entry| async {
+            let healthy = self.status_of(entry).await.is_ok_and(|status| status.health == "well");
+            Voter { id: entry.info.id, healthy }
         });
         join_all(asked).await
     }
 
     pub(crate) async fn remove(&self, by: Actor<'_>, name: &str) -> Result<Value, Status> {
-        let gone = self.named(name)?;
-        majority(&self.voters().await, &gone, Fate::Removed)?;
-        self.announce(by, &format!("member {name} (id {}) is to be removed", gone.id)).await?;
-        self.door.member.remove(gone.id).await.map_err(change)?;
-        Ok(json!({"removed": name, "id": gone.id}))
+        let leaving = self.find_member(name)?;
+        require_quorum(&self.voters().await, &leaving, Departure::Removed)?;
+        self.record_change(by, &format!("removing member {name} (id {})", leaving.id)).await?;
+        self.link_server.member.remove(leaving.id).await.map_err(change)?;
+        Ok(json!({"removed": name, "id": leaving.id}))
     }
 
-    /// A token with which a new member takes the place of `name` in one step. Until then nothing changes.
+    /// Creates a token with which a new member replaces `name` in one step. The membership does not change until the
+    /// token is used.
     pub(crate) async fn replace(&self, by: Actor<'_>, name: &str, force: bool) -> Result<Value, Status> {
-        let gone = self.named(name)?;
+        let leaving = self.find_member(name)?;
         let voters = self.voters().await;
-        majority(&voters, &gone, Fate::Replaced)?;
-        if !force && voters.iter().any(|voter| voter.id == gone.id && voter.well) {
-            return Err(conflict(format!(
-                "member {name} is alive and well: say --force if a new one is to take its place nevertheless"
-            )));
+        require_quorum(&voters, &leaving, Departure::Replaced)?;
+        if !force && voters.iter().any(|voter| voter.id == leaving.id && voter.healthy) {
+            return Err(conflict(format!("member {name} is running and healthy: use --force to replace it anyway")));
         }
-        self.announce(by, &format!("a new member is to take the place of {name} (id {})", gone.id)).await?;
-        let mut made = self.token(by, Role::Member.text(), None, Some(gone.id)).await?;
+        self.record_change(by, &format!("preparing to replace member {name} (id {})", leaving.id)).await?;
+        let mut made = self.token(by, Role::Member.text(), None, Some(leaving.id)).await?;
         made["replaces"] = name.into();
-        made["replacesId"] = gone.id.into();
+        made["replacesId"] = leaving.id.into();
         Ok(made)
     }
 
     pub(crate) async fn transfer_leadership(&self, by: Actor<'_>, name: &str) -> Result<Value, Status> {
-        let to = if name.is_empty() { None } else { Some(self.named(name)?.id) };
+        let to = if name.is_empty() { None } else { Some(self.find_member(name)?.id) };
         let another = if name.is_empty() { "another member" } else { name };
-        self.announce(by, &format!("the leader is to hand over to {another}")).await?;
-        self.door.member.transfer_leadership(to).await.map_err(change)?;
+        self.record_change(by, &format!("transferring leadership to {another}")).await?;
+        self.link_server.member.transfer_leadership(to).await.map_err(change)?;
         Ok(json!({"asked": name}))
     }
 
-    async fn announce(&self, by: Actor<'_>, what: &str) -> Result<(), Status> {
-        let said = record_membership_change(&self.door.member, by, what).await;
-        said.map_err(|why| Status::unavailable(format!("nothing was changed: {why}")))
+    async fn record_change(&self, by: Actor<'_>, what: &str) -> Result<(), Status> {
+        let recorded = record_membership_change(&self.link_server.member, by, what).await;
+        recorded.map_err(|error| Status::unavailable(format!("nothing was changed: {error}")))
     }
 }
 
-fn majority(voters: &[Voter], gone: &MemberInfo, fate: Fate) -> Result<(), Status> {
-    let Some((well, of, needed)) = lacking(voters, gone.id, fate) else { return Ok(()) };
+fn require_quorum(voters: &[Voter], leaving: &MemberInfo, departure: Departure) -> Result<(), Status> {
+    let Some((healthy, of, needed)) = missing_quorum(voters, leaving.id, departure) else { return Ok(()) };
     Err(conflict(format!(
-        "without {} only {well} of {of} voting members would answer, and {needed} are needed: nothing was changed; start or add \
+        "without {} only {healthy} of {of} voting members would answer, and {needed} are needed: nothing was changed; start or add \
          others first",
-        gone.name
+        leaving.name
     )))
 }
 
-fn conflict(why: String) -> Status {
-    Status::new(409, "Conflict", why)
+fn conflict(error: String) -> Status {
+    Status::new(409, "Conflict", error)
 }
 
 fn change(error: ChangeError) -> Status {
@@ -132,26 +131,27 @@ mod tests {
 
     #[test]
     fn a_majority_stays() {
-        let voters =
-            |wells: &[bool]| -> Vec<Voter> { (1..).zip(wells).map(|(id, well)| Voter { id, well: *well }).collect() };
-        let cases: &[(&[bool], Fate, bool)] = &[
-            (&[true, true, true], Fate::Removed, true),
-            (&[false, true, true], Fate::Removed, true),
-            (&[true, false, true], Fate::Removed, false),
-            (&[true, true], Fate::Removed, true),
-            (&[false, true], Fate::Removed, false),
-            (&[true], Fate::Removed, false),
-            (&[true, true, true], Fate::Replaced, true),
-            (&[false, true, true], Fate::Replaced, true),
-            (&[true, false, true], Fate::Replaced, false),
-            (&[true, true], Fate::Replaced, false),
-            (&[true], Fate::Replaced, false),
-            (&[false, true, true, true, false], Fate::Replaced, true),
+        let voters = |health: &[bool]| -> Vec<Voter> {
+            (1..).zip(health).map(|(id, healthy)| Voter { id, healthy: *healthy }).collect()
+        };
+        let cases: &[(&[bool], Departure, bool)] = &[
+            (&[true, true, true], Departure::Removed, true),
+            (&[false, true, true], Departure::Removed, true),
+            (&[true, false, true], Departure::Removed, false),
+            (&[true, true], Departure::Removed, true),
+            (&[false, true], Departure::Removed, false),
+            (&[true], Departure::Removed, false),
+            (&[true, true, true], Departure::Replaced, true),
+            (&[false, true, true], Departure::Replaced, true),
+            (&[true, false, true], Departure::Replaced, false),
+            (&[true, true], Departure::Replaced, false),
+            (&[true], Departure::Replaced, false),
+            (&[false, true, true, true, false], Departure::Replaced, true),
         ];
-        for (wells, fate, good) in cases {
-            assert_eq!(lacking(&voters(wells), 1, *fate).is_none(), *good, "{wells:?}");
+        for (health, departure, good) in cases {
+            assert_eq!(missing_quorum(&voters(health), 1, *departure).is_none(), *good, "{health:?}");
         }
-        // One that has no vote can always be replaced.
-        assert_eq!(lacking(&voters(&[true, true]), 9, Fate::Replaced), None);
+        // A learner can always be replaced.
+        assert_eq!(missing_quorum(&voters(&[true, true]), 9, Departure::Replaced), None);
     }
 }

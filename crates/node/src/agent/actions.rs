@@ -37,7 +37,7 @@ pub(crate) struct PodInterfaces {
 impl PodInterfaces {
     /// Gives the node's podCIDR to the pod network. May block.
     pub(crate) fn set_pod_cidr(&self, cidr: &str) {
-        if let Some(Err(error)) = self.network.as_ref().map(|network| network.set_range(cidr)) {
+        if let Some(Err(error)) = self.network.as_ref().map(|network| network.set_pod_cidr(cidr)) {
             tracing::warn!(cidr, error, "cannot use the node's podCIDR; new pods get no address");
         }
     }
@@ -200,7 +200,7 @@ async fn run_sandbox(runtime: &dyn Runtime, spec: SandboxSpec) -> Result<(), Run
 /// Measures the pod's disk usage.
 pub(crate) async fn disk_usage(interfaces: &PodInterfaces, pod: &Pod) -> DiskUsage {
     let mut used = interfaces.volumes.used(pod, &log_dir(&interfaces.logs, pod));
-    match interfaces.runtime.written(&pod.metadata.uid).await {
+    match interfaces.runtime.writable_layer_bytes(&pod.metadata.uid).await {
         Ok(written) => written.into_iter().for_each(|(name, bytes)| *used.containers.entry(name).or_insert(0) += bytes),
         Err(error) => {
             tracing::warn!(pod = pod.metadata.name, %error, "measuring the disk usage of containers failed; counting only volumes and logs")
@@ -365,7 +365,7 @@ async fn create_and_start(
     let container = request.container(name)?;
     let features = NodeFeatures {
         se_linux: Path::new("/sys/fs/selinux/enforce").exists(),
-        recursive_read_only: interfaces.runtime.about().name != "cri",
+        recursive_read_only: interfaces.runtime.info().name != "cri",
     };
     if let Some(error) = find_unsupported(&request.pod, container, features) {
         return Err(RuntimeError::Config(error));

@@ -1,13 +1,13 @@
 //! Keeps the node's network up to date: Service rules, routes to other nodes, and DNS records. Each part is applied as a whole, one
 //! update at a time, and retried with back-off.
 use super::object_cache::{ENDPOINT_SLICES, ObjectCache, ObjectKey};
-use crate::dns::{Known, Names};
+use crate::dns::{ClusterDns, DnsInputs};
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX, ROUTES_EVERY, ROUTES_SETTLE_MAX, SERVICE_SETTLE};
 use crate::network::PodNetwork;
-use crate::network::address::Range;
-use crate::network::routes::{Reach, Route, Routes};
+use crate::network::address::Cidr;
+use crate::network::routes::{DesiredRoutes, Route, Routes};
 use crate::pod::backoff::doubling;
-use crate::service::Services;
+use crate::service::ServiceProxy;
 use futures::future::BoxFuture;
 use serde_json::Value;
 use std::net::Ipv4Addr;
@@ -17,9 +17,9 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct NetworkInterfaces {
     pub(crate) network: Option<Arc<dyn PodNetwork>>,
-    pub(crate) services: Arc<dyn Services>,
+    pub(crate) services: Arc<dyn ServiceProxy>,
     pub(crate) routes: Arc<dyn Routes>,
-    pub(crate) names: Arc<dyn Names>,
+    pub(crate) names: Arc<dyn ClusterDns>,
 }
 
 pub(crate) struct NetworkSync {
@@ -28,7 +28,7 @@ pub(crate) struct NetworkSync {
     /// In the order of `NetworkPart::ALL`.
     schedules: [UpdateSchedule; 3],
     /// The pod ranges of other agents on the same host. Service rules depend on these and on no other route.
-    ranges_on_host: Vec<Range>,
+    ranges_on_host: Vec<Cidr>,
 }
 
 impl NetworkSync {
@@ -61,7 +61,7 @@ impl NetworkSync {
         &mut self,
         part: NetworkPart,
         cache: &ObjectCache,
-        range: Option<Range>,
+        range: Option<Cidr>,
         domain: &str,
     ) -> BoxFuture<'static, Result<Option<String>, String>> {
         let list = |resource| -> Vec<Value> { cache.list(resource).cloned().collect() };
@@ -80,12 +80,12 @@ impl NetworkSync {
                     if let Some(network) = &interfaces.network {
                         network.restore().await?;
                     }
-                    interfaces.routes.apply(&Reach { own: range, others }).await
+                    interfaces.routes.apply(&DesiredRoutes { own: range, others }).await
                 })
             }
             NetworkPart::Services => {
                 let (services, slices) = (list("services"), list(ENDPOINT_SLICES));
-                let ranges: Vec<Range> = range.iter().chain(&self.ranges_on_host).copied().collect();
+                let ranges: Vec<Cidr> = range.iter().chain(&self.ranges_on_host).copied().collect();
                 Box::pin(async move {
                     interfaces.services.set_pod_ranges(&ranges);
                     interfaces.services.apply(&services, &slices).await.map(|()| None)
@@ -94,7 +94,7 @@ impl NetworkSync {
             NetworkPart::Dns => {
                 let (services, slices) = (list("services"), list(ENDPOINT_SLICES));
                 let settings = cache.get(&dns_config_key()).cloned();
-                let input = Known { domain: domain.to_owned(), range, services, slices, settings };
+                let input = DnsInputs { domain: domain.to_owned(), range, services, slices, settings };
                 Box::pin(async move { interfaces.names.apply(&input).await })
             }
         }

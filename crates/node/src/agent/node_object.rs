@@ -4,7 +4,7 @@ use super::network_sync::{NetworkPart, NetworkProblem};
 use super::pressure::Pressure;
 use crate::image::architecture;
 use crate::limits::{NODE_IMAGE_NAMES_MAX, NODE_IMAGES_MAX, PODS_MAX};
-use crate::runtime::{About, ImageInfo};
+use crate::runtime::{ImageInfo, RuntimeInfo};
 use api::revision::Millis;
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ const MEMORY_RESERVED: u64 = 128 << 20;
 pub(crate) struct NodeFacts<'a> {
     pub(crate) name: &'a str,
     pub(crate) machine: &'a Machine,
-    pub(crate) runtime: &'a About,
+    pub(crate) runtime: &'a RuntimeInfo,
     /// `None` keeps the Node's current list.
     pub(crate) images: Option<&'a [ImageInfo]>,
     /// Why the node cannot run pods.
@@ -60,7 +60,7 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<&Value>, now: u64) -> 
         "apiVersion": "v1", "kind": "Node",
         "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "kubernetes.io/arch": arch,
             "beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": arch, "rutter.dev/runtime": runtime.name},
-            "annotations": {"rutter.dev/lacks": runtime.lacks.join("; ")}},
+            "annotations": {"rutter.dev/lacks": runtime.limitations.join("; ")}},
         "status": {
             "capacity": amounts(machine.memory_bytes),
             "allocatable": amounts(machine.memory_bytes.saturating_sub(MEMORY_RESERVED)),
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn unchanged_facts_give_the_same_node() {
         let machine = Machine { cores: 2, memory_bytes: 4 << 30, ..Machine::default() };
-        let runtime = About { name: "oci".into(), ..About::default() };
+        let runtime = RuntimeInfo { name: "oci".into(), ..RuntimeInfo::default() };
         let image = |id: &str, bytes| ImageInfo { id: id.into(), names: vec!["r/i:1".into()], bytes, user: None };
         let images = vec![image("sha256:1", 5), image("r/i@sha256:2", 7)];
         let facts = NodeFacts {

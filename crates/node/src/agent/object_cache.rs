@@ -1,5 +1,5 @@
 //! The node's copy of the objects and routes that the leader has sent to it, like the store of an informer. Pure.
-use crate::network::address::Range;
+use crate::network::address::Cidr;
 use crate::network::routes::Route;
 use crate::pod::env::Sources;
 use serde::Deserialize;
@@ -29,7 +29,7 @@ impl ObjectKey {
 pub(crate) struct ObjectCache {
     objects: BTreeMap<ObjectKey, Value>,
     /// By node name. There is one for each node of the cluster, so they are stored parsed.
-    routes: BTreeMap<String, (Range, Ipv4Addr)>,
+    routes: BTreeMap<String, (Cidr, Ipv4Addr)>,
     /// During a full resync: the keys that the leader has not sent again yet.
     unconfirmed: BTreeSet<ObjectKey>,
     /// The cache has all changes up to this revision.
@@ -64,7 +64,7 @@ impl ObjectCache {
         let invalid = |error: serde_json::Error| format!("{resource}: {error}");
         let key = if resource == ROUTES {
             let route: RouteMessage = serde_json::from_str(json).map_err(invalid)?;
-            self.routes.insert(route.metadata.name.clone(), (Range::parse(&route.range)?, route.address));
+            self.routes.insert(route.metadata.name.clone(), (Cidr::parse(&route.range)?, route.address));
             ObjectKey { resource, namespace: String::new(), name: route.metadata.name }
         } else {
             let object: Value = serde_json::from_str(json).map_err(invalid)?;

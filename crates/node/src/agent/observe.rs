@@ -97,7 +97,7 @@ fn user(user: &User) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::End;
+    use crate::runtime::ContainerExit;
 
     #[test]
     fn a_ready_container_stays_ready_when_the_agent_restarts() {
@@ -131,7 +131,7 @@ mod tests {
             name: "c".into(),
             attempt,
             started,
-            end: end.map(|code| End { code, finished: 9, ..End::default() }),
+            end: end.map(|code| ContainerExit { code, finished: 9, ..ContainerExit::default() }),
             ..ContainerView::default()
         };
         let view = |id: &str, attempt, ready, containers| SandboxView {

@@ -1,6 +1,6 @@
 //! Builds a pod's `resolv.conf`: name servers, search domains and options (kubelet: `network/dns`). Pure.
-use crate::dns::told::chooses;
-use crate::network::address::Range;
+use crate::dns::config::has_selector;
+use crate::network::address::Cidr;
 use crate::pod::spec::Pod;
 use crate::runtime::Dns;
 use serde_json::Value;
@@ -27,8 +27,9 @@ pub(crate) struct PodDefaults {
 /// The DNS server for pods: the node's own, at the first address of its podCIDR. If the Service `kube-system/kube-dns`
 /// has a selector, the operator runs another server, and pods use the Service's address.
 #[must_use]
-pub(crate) fn server(service: Option<&Value>, range: Option<Range>) -> Option<String> {
-    let custom = service.filter(|service| chooses(service)).and_then(|service| service["spec"]["clusterIP"].as_str());
+pub(crate) fn server(service: Option<&Value>, range: Option<Cidr>) -> Option<String> {
+    let custom =
+        service.filter(|service| has_selector(service)).and_then(|service| service["spec"]["clusterIP"].as_str());
     let custom = custom.filter(|address| address.parse::<IpAddr>().is_ok()).map(str::to_owned);
     custom.or_else(|| range.map(|range| range.gateway().to_string()))
 }
@@ -167,7 +168,7 @@ mod tests {
     #[test]
     fn a_name_server_that_somebody_installs_is_asked() {
         let service = |selector: Value| json!({"spec": {"clusterIP": "10.96.0.10", "selector": selector}});
-        let range = Range::parse("10.244.1.0/24").ok();
+        let range = Cidr::parse("10.244.1.0/24").ok();
         let custom = service(json!({"k8s-app": "coredns"}));
         assert_eq!(server(Some(&custom), range).as_deref(), Some("10.96.0.10"));
         for service in [None, Some(&service(json!(null))), Some(&service(json!({})))] {

@@ -15,14 +15,14 @@ use super::pressure::ResourceMeter;
 use super::resolver::{self, PodDefaults};
 use super::{node_object, observe};
 use crate::limits::{MEASURE_EVERY, NODE_STATUS_EVERY, REGISTER_AGAIN, RELIST_EVERY, RELIST_WITHOUT_EVENTS};
-use crate::network::address::Range;
+use crate::network::address::Cidr;
 use crate::pod::admission::{self, Rejection, Requests};
 use crate::pod::env::Sources;
 use crate::pod::plan::{Action, plan};
 use crate::pod::spec::Pod;
 use crate::pod::status::{self, HostInfo};
 use crate::pod::storage::{self, DiskUsage};
-use crate::runtime::{About, SandboxView};
+use crate::runtime::{RuntimeInfo, SandboxView};
 use api::injected_bugs::{Bug, injected};
 use api::revision::Millis;
 use link::message::{FromNode, ToNode};
@@ -59,7 +59,7 @@ pub(crate) enum LoopEvent {
 
 pub(crate) struct SyncLoop {
     interfaces: Arc<PodInterfaces>,
-    runtime: About,
+    runtime: RuntimeInfo,
     machine: Machine,
     defaults: PodDefaults,
     cache: ObjectCache,
@@ -103,7 +103,7 @@ impl SyncLoop {
         let (resolver, memory_bytes) = (machine.resolver.clone(), machine.memory_bytes);
         Self {
             relist_images: health::start_checks(&interfaces.runtime, meter, send),
-            runtime: interfaces.runtime.about(),
+            runtime: interfaces.runtime.info(),
             network: NetworkSync::new(network, &machine.ip),
             interfaces,
             machine,
@@ -689,7 +689,7 @@ impl SyncLoop {
         self.node()?["spec"]["podCIDR"].as_str().filter(|cidr| !cidr.is_empty())
     }
 
-    fn pod_range(&self) -> Option<Range> {
-        Range::parse(self.pod_cidr()?).ok()
+    fn pod_range(&self) -> Option<Cidr> {
+        Cidr::parse(self.pod_cidr()?).ok()
     }
 }

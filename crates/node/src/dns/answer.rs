@@ -1,40 +1,41 @@
-//! The bytes of a question in, the bytes of its answer out, or whom to ask instead. Pure: any bytes give something in bounded time.
-use super::zone::{Data, Found, Zone};
+//! Turns a DNS query into a response, or decides to forward it. Pure, and takes bounded time for any input.
+use super::zone::{Lookup, RecordData, Zone};
 use simple_dns::rdata::{A, AAAA, CNAME, NS, OPT, PTR, RData, SOA, SRV, TXT};
 use simple_dns::{CLASS, Label, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE};
 use std::net::IpAddr;
 
-/// Seconds for which clients may keep an answer.
+/// Seconds for which clients may cache a response.
 const TTL: u32 = 5;
-/// Bytes of an answer over UDP for who says nothing of it (RFC 1035, 4.2.1), and at most: what passes every network whole (DNS flag day 2020).
+/// Size limits of a UDP response in bytes: without EDNS (RFC 1035, 4.2.1), and the largest size that avoids
+/// fragmentation (DNS flag day 2020).
 const UDP_MIN: usize = 512;
 const UDP_MAX: u16 = 1232;
 const TCP_MAX: usize = 65_535;
-const HEAD: usize = 12;
-/// The least that a record takes.
+const HEADER_BYTES: usize = 12;
+/// The smallest size of a record in bytes.
 const RECORD_MIN: usize = 16;
-/// Names that lead to one another, at most.
+/// The longest CNAME chain that is followed.
 const ALIASES_MAX: usize = 8;
-/// Hosts of ports whose addresses are given unasked.
+/// The most SRV targets whose addresses go into the additional section.
 const HOSTS_MAX: usize = 16;
 
-/// What is to be done with a question.
+/// How the server handles a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum QueryAction {
     Reply(Vec<u8>),
-    /// Others know the name: they are sent the question as it is.
-    Ask(String),
-    /// The name is another name for `target`, which others know. Their answer is made part of ours by `joined`.
+    /// The name is outside the zone: forward the query unchanged.
+    Forward(String),
+    /// The name is a CNAME for `target`, which is outside the zone. `merge_response` adds the upstream response.
     Follow {
-        aliases: Vec<(String, Data)>,
+        aliases: Vec<(String, RecordData)>,
         target: String,
     },
-    /// It is no question.
-    Nothing,
+    /// The message is not a query: ignore it.
+    Ignore,
 }
 
-/// A question as it was read.
-struct Asked<'a> {
+/// A parsed query.
+struct Query<'a> {
     id: u16,
     recursive: bool,
     labels: Vec<&'a [u8]>,
@@ -42,22 +43,22 @@ struct Asked<'a> {
     name: String,
     kind: u16,
     class: u16,
-    /// Where the question ends.
+    /// Offset of the end of the question section.
     end: usize,
-    /// Bytes that the client takes over UDP, if it knows EDNS (RFC 6891).
+    /// The client's UDP payload size, if it uses EDNS (RFC 6891).
     size: Option<u16>,
 }
 
-fn number(bytes: &[u8], at: usize) -> Option<u16> {
+fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_be_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-/// By hand, because `simple-dns` refuses types that it does not know, and those are passed on.
+/// Parses by hand, because `simple-dns` rejects unknown record types, which must be forwarded.
 ///
 /// # Errors
-/// With what to say to it, if anything.
-fn read(bytes: &[u8]) -> Result<Asked<'_>, Option<RCODE>> {
-    let (Some(id), Some(flags), true) = (number(bytes, 0), number(bytes, 2), bytes.len() >= HEAD) else {
+/// The response code to send, or `None` to send nothing.
+fn parse_query(bytes: &[u8]) -> Result<Query<'_>, Option<RCODE>> {
+    let (Some(id), Some(flags), true) = (read_u16(bytes, 0), read_u16(bytes, 2), bytes.len() >= HEADER_BYTES) else {
         return Err(None);
     };
     if flags & 0x8000 != 0 {
@@ -66,119 +67,121 @@ fn read(bytes: &[u8]) -> Result<Asked<'_>, Option<RCODE>> {
     if flags & 0x7800 != 0 {
         return Err(Some(RCODE::NotImplemented));
     }
-    let wrong = || Some(RCODE::FormatError);
-    if number(bytes, 4) != Some(1) {
-        return Err(wrong());
+    let format_error = || Some(RCODE::FormatError);
+    if read_u16(bytes, 4) != Some(1) {
+        return Err(format_error());
     }
-    let (mut at, mut labels) = (HEAD, Vec::new());
+    let (mut at, mut labels) = (HEADER_BYTES, Vec::new());
     loop {
-        let length = usize::from(*bytes.get(at).ok_or_else(wrong)?);
+        let length = usize::from(*bytes.get(at).ok_or_else(format_error)?);
         at += 1;
         if length == 0 {
             break;
         }
-        let label = bytes.get(at..at + length).filter(|_| length < 64 && at + length < HEAD + 255);
-        labels.push(label.ok_or_else(wrong)?);
+        let label = bytes.get(at..at + length).filter(|_| length < 64 && at + length < HEADER_BYTES + 255);
+        labels.push(label.ok_or_else(format_error)?);
         at += length;
     }
-    let kind = number(bytes, at).ok_or_else(wrong)?;
-    let class = number(bytes, at + 2).ok_or_else(wrong)?;
+    let kind = read_u16(bytes, at).ok_or_else(format_error)?;
+    let class = read_u16(bytes, at + 2).ok_or_else(format_error)?;
     let end = at + 4;
-    // The root's name, then the type OPT. Clients put nothing before it.
-    let edns = number(bytes, 10) != Some(0) && bytes.get(end) == Some(&0) && number(bytes, end + 1) == Some(41);
-    let size = if edns { number(bytes, end + 3) } else { None };
-    Ok(Asked { id, recursive: flags & 0x100 != 0, name: text(&labels), labels, kind, class, end, size })
+    // The root name, then the type OPT. Clients send no record before it.
+    let edns = read_u16(bytes, 10) != Some(0) && bytes.get(end) == Some(&0) && read_u16(bytes, end + 1) == Some(41);
+    let size = if edns { read_u16(bytes, end + 3) } else { None };
+    Ok(Query { id, recursive: flags & 0x100 != 0, name: join_labels(&labels), labels, kind, class, end, size })
 }
 
-/// A dot within a label makes no new label: such a name is none of ours.
-fn text(labels: &[&[u8]]) -> String {
+/// Joins labels into a name. A dot inside a label is replaced, so that the name matches no record.
+fn join_labels(labels: &[&[u8]]) -> String {
     let plain =
         |byte: &u8| if byte.is_ascii_graphic() && *byte != b'.' { char::from(byte.to_ascii_lowercase()) } else { '\\' };
     let label = |label: &&[u8]| label.iter().map(plain).collect::<String>();
     labels.iter().map(label).collect::<Vec<_>>().join(".")
 }
 
-/// What to do with a question that came over TCP or UDP. `turn` is another number each time, so that who takes the first address of many
-/// takes each in turn.
+/// Decides how to handle a query. `rotation` changes with each query and rotates the records (round-robin DNS).
 #[must_use]
-pub fn answer(zone: &Zone, bytes: &[u8], tcp: bool, turn: usize) -> Step {
-    let asked = match read(bytes) {
-        Ok(asked) => asked,
-        Err(None) => return Step::Nothing,
-        Err(Some(code)) => return Step::Reply(refusal(bytes, code)),
+pub fn answer(zone: &Zone, bytes: &[u8], tcp: bool, rotation: usize) -> QueryAction {
+    let query = match parse_query(bytes) {
+        Ok(query) => query,
+        Err(None) => return QueryAction::Ignore,
+        Err(Some(code)) => return QueryAction::Reply(header_only(bytes, code)),
     };
-    let reply = |code, records, more| Step::Reply(write(zone, &asked, code, records, more, tcp));
-    if !matches!(asked.class, 1 | 255) || matches!(asked.kind, 251 | 252) {
+    let reply =
+        |code, records, additional| QueryAction::Reply(encode_response(zone, &query, code, records, additional, tcp));
+    if !matches!(query.class, 1 | 255) || matches!(query.kind, 251 | 252) {
         return reply(RCODE::Refused, Vec::new(), Vec::new());
     }
-    let (mut name, mut records) = (asked.name.clone(), Vec::new());
+    let (mut name, mut records) = (query.name.clone(), Vec::new());
     for _ in 0..ALIASES_MAX {
         let data = match zone.find(&name) {
-            Found::Here(data) => data,
-            Found::Missing => return reply(RCODE::NameError, records, Vec::new()),
-            Found::Elsewhere if records.is_empty() => return Step::Ask(name),
-            Found::Elsewhere => return Step::Follow { aliases: records, target: name },
+            Lookup::Records(data) => data,
+            Lookup::Missing => return reply(RCODE::NameError, records, Vec::new()),
+            Lookup::OutsideZone if records.is_empty() => return QueryAction::Forward(name),
+            Lookup::OutsideZone => return QueryAction::Follow { aliases: records, target: name },
         };
-        let alias = data.iter().find_map(|data| if let Data::Alias(target) = data { Some(target) } else { None });
-        if let Some(target) = alias.filter(|_| !matches!(asked.kind, 5 | 255)) {
-            records.push((std::mem::replace(&mut name, target.clone()), Data::Alias(target.clone())));
+        let alias = data.iter().find_map(|data| if let RecordData::Alias(target) = data { Some(target) } else { None });
+        if let Some(target) = alias.filter(|_| !matches!(query.kind, 5 | 255)) {
+            records.push((std::mem::replace(&mut name, target.clone()), RecordData::Alias(target.clone())));
             continue;
         }
-        let matching = data.iter().filter(|data| asked.kind == 255 || kind(data) == asked.kind);
+        let matching = data.iter().filter(|data| query.kind == 255 || record_type(data) == query.kind);
         let count = matching.clone().count();
-        // More than there is room for would be cut off again.
-        let most = count.min(room(&asked, tcp) / RECORD_MIN + 1);
-        let found: Vec<Data> = matching.cycle().skip(turn % count.max(1)).take(most).cloned().collect();
-        let hosts = hosts(zone, &found);
+        // Further records would be truncated anyway.
+        let most = count.min(size_limit(&query, tcp) / RECORD_MIN + 1);
+        let found: Vec<RecordData> = matching.cycle().skip(rotation % count.max(1)).take(most).cloned().collect();
+        let hosts = target_addresses(zone, &found);
         records.extend(found.into_iter().map(|data| (name.clone(), data)));
         return reply(RCODE::NoError, records, hosts);
     }
     reply(RCODE::ServerFailure, Vec::new(), Vec::new())
 }
 
-/// The addresses of the hosts that ports lead to: who asks for the one needs the other.
-fn hosts(zone: &Zone, found: &[Data]) -> Vec<(String, Data)> {
-    let mut hosts: Vec<&String> =
-        found.iter().filter_map(|data| if let Data::Service { host, .. } = data { Some(host) } else { None }).collect();
+/// The address records of SRV targets, for the additional section.
+fn target_addresses(zone: &Zone, found: &[RecordData]) -> Vec<(String, RecordData)> {
+    let mut hosts: Vec<&String> = found
+        .iter()
+        .filter_map(|data| if let RecordData::Service { host, .. } = data { Some(host) } else { None })
+        .collect();
     hosts.sort();
     hosts.dedup();
     let of = |host: &String| match zone.find(host) {
-        Found::Here(data) => data.iter().map(|data| (host.clone(), data.clone())).collect(),
+        Lookup::Records(data) => data.iter().map(|data| (host.clone(), data.clone())).collect(),
         _ => Vec::new(),
     };
     hosts.into_iter().take(HOSTS_MAX).flat_map(of).collect()
 }
 
-fn kind(data: &Data) -> u16 {
+fn record_type(data: &RecordData) -> u16 {
     match data {
-        Data::Address(IpAddr::V4(_)) => 1,
-        Data::Server(_) => 2,
-        Data::Alias(_) => 5,
-        Data::Pointer(_) => 12,
-        Data::Text(_) => 16,
-        Data::Address(IpAddr::V6(_)) => 28,
-        Data::Service { .. } => 33,
+        RecordData::Address(IpAddr::V4(_)) => 1,
+        RecordData::Server(_) => 2,
+        RecordData::Alias(_) => 5,
+        RecordData::Pointer(_) => 12,
+        RecordData::Text(_) => 16,
+        RecordData::Address(IpAddr::V6(_)) => 28,
+        RecordData::Service { .. } => 33,
     }
 }
 
-/// `None`: the data cannot be written.
-fn record<'a>(name: Name<'a>, data: &'a Data) -> Option<ResourceRecord<'a>> {
+/// Returns `None` if the data cannot be encoded.
+fn record<'a>(name: Name<'a>, data: &'a RecordData) -> Option<ResourceRecord<'a>> {
     let data = match data {
-        Data::Address(IpAddr::V4(address)) => RData::A(A::from(*address)),
-        Data::Address(IpAddr::V6(address)) => RData::AAAA(AAAA::from(*address)),
-        Data::Alias(target) => RData::CNAME(CNAME(Name::new(target).ok()?)),
-        Data::Pointer(target) => RData::PTR(PTR(Name::new(target).ok()?)),
-        Data::Server(target) => RData::NS(NS(Name::new(target).ok()?)),
-        Data::Text(text) => RData::TXT(TXT::new().with_string(text).ok()?),
-        Data::Service { port, host } => {
+        RecordData::Address(IpAddr::V4(address)) => RData::A(A::from(*address)),
+        RecordData::Address(IpAddr::V6(address)) => RData::AAAA(AAAA::from(*address)),
+        RecordData::Alias(target) => RData::CNAME(CNAME(Name::new(target).ok()?)),
+        RecordData::Pointer(target) => RData::PTR(PTR(Name::new(target).ok()?)),
+        RecordData::Server(target) => RData::NS(NS(Name::new(target).ok()?)),
+        RecordData::Text(text) => RData::TXT(TXT::new().with_string(text).ok()?),
+        RecordData::Service { port, host } => {
             RData::SRV(SRV { priority: 0, weight: 100, port: *port, target: Name::new(host).ok()? })
         }
     };
     Some(ResourceRecord::new(name, CLASS::IN, TTL, data))
 }
 
-/// An answer without records of the type asked for says how long that may be believed (RFC 2308, 2).
-fn authority(domain: &str) -> Option<ResourceRecord<'_>> {
+/// The SOA record, which gives a negative response its cache time (RFC 2308, 2).
+fn soa_record(domain: &str) -> Option<ResourceRecord<'_>> {
     let name = Name::new(domain).ok()?;
     let below = |label: &[&'static [u8]]| {
         let labels = label.iter().map(|label| Label::new_unchecked(*label));
@@ -189,67 +192,67 @@ fn authority(domain: &str) -> Option<ResourceRecord<'_>> {
     Some(ResourceRecord::new(name, CLASS::IN, TTL, RData::SOA(soa)))
 }
 
-fn head<'a>(asked: &Asked<'a>, code: RCODE) -> Packet<'a> {
-    let mut packet = Packet::new_reply(asked.id);
+fn empty_response<'a>(query: &Query<'a>, code: RCODE) -> Packet<'a> {
+    let mut packet = Packet::new_reply(query.id);
     packet.set_flags(PacketFlag::RECURSION_AVAILABLE);
-    if asked.recursive {
+    if query.recursive {
         packet.set_flags(PacketFlag::RECURSION_DESIRED);
     }
     *packet.rcode_mut() = code;
     packet.questions.push(Question::new(
-        own(asked),
-        QTYPE::TYPE(TYPE::from(asked.kind)),
+        query_name(query),
+        QTYPE::TYPE(TYPE::from(query.kind)),
         QCLASS::CLASS(CLASS::IN),
         false,
     ));
-    *packet.opt_mut() = asked.size.map(|_| OPT { opt_codes: Vec::new(), udp_packet_size: UDP_MAX, version: 0 });
+    *packet.opt_mut() = query.size.map(|_| OPT { opt_codes: Vec::new(), udp_packet_size: UDP_MAX, version: 0 });
     packet
 }
 
-/// The name as it was asked for: some clients check the case.
-fn own<'a>(asked: &Asked<'a>) -> Name<'a> {
-    Name::new_with_labels(&asked.labels.iter().map(|label| Label::new_unchecked(*label)).collect::<Vec<_>>())
+/// The name as the client wrote it: some clients check the case.
+fn query_name<'a>(query: &Query<'a>) -> Name<'a> {
+    Name::new_with_labels(&query.labels.iter().map(|label| Label::new_unchecked(*label)).collect::<Vec<_>>())
 }
 
-fn write(
+fn encode_response(
     zone: &Zone,
-    asked: &Asked<'_>,
+    query: &Query<'_>,
     code: RCODE,
-    records: Vec<(String, Data)>,
-    more: Vec<(String, Data)>,
+    records: Vec<(String, RecordData)>,
+    additional: Vec<(String, RecordData)>,
     tcp: bool,
 ) -> Vec<u8> {
-    let mut packet = head(asked, code);
-    let name = |text: &'_ String| if *text == asked.name { Some(own(asked)) } else { None };
-    let ours = matches!(code, RCODE::NoError | RCODE::NameError);
-    if ours {
+    let mut packet = empty_response(query, code);
+    let name = |text: &'_ String| if *text == query.name { Some(query_name(query)) } else { None };
+    let authoritative = matches!(code, RCODE::NoError | RCODE::NameError);
+    if authoritative {
         packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
     }
-    let room = room(asked, tcp);
+    let size_max = size_limit(query, tcp);
     let written = |(text, data)| record(name(text).or_else(|| Name::new(text).ok())?, data);
     packet.answers = records.iter().map(|(text, data)| (text, data)).filter_map(written).collect();
-    packet.additional_records = more.iter().map(|(text, data)| (text, data)).filter_map(written).collect();
-    let soa = authority(zone.domain()).filter(|_| ours);
-    if asked.kind == 6 && asked.name == zone.domain() {
+    packet.additional_records = additional.iter().map(|(text, data)| (text, data)).filter_map(written).collect();
+    let soa = soa_record(zone.domain()).filter(|_| authoritative);
+    if query.kind == 6 && query.name == zone.domain() {
         packet.answers.extend(soa);
-    } else if !packet.answers.iter().any(|record| !matches!(record.rdata, RData::CNAME(_)) || asked.kind == 5) {
+    } else if !packet.answers.iter().any(|record| !matches!(record.rdata, RData::CNAME(_)) || query.kind == 5) {
         packet.name_servers.extend(soa);
     }
-    cut(packet, room).unwrap_or_else(|| refusal(&asked.id.to_be_bytes(), RCODE::ServerFailure))
+    encode_truncated(packet, size_max).unwrap_or_else(|| header_only(&query.id.to_be_bytes(), RCODE::ServerFailure))
 }
 
-fn room(asked: &Asked<'_>, tcp: bool) -> usize {
-    if tcp { TCP_MAX } else { asked.size.map_or(UDP_MIN, |size| usize::from(size.min(UDP_MAX)).max(UDP_MIN)) }
+fn size_limit(query: &Query<'_>, tcp: bool) -> usize {
+    if tcp { TCP_MAX } else { query.size.map_or(UDP_MIN, |size| usize::from(size.min(UDP_MAX)).max(UDP_MIN)) }
 }
 
-/// Writes as much as there is room for, and says if something is missing. `None` if it cannot be written.
-fn cut(mut packet: Packet<'_>, room: usize) -> Option<Vec<u8>> {
+/// Encodes the packet within the size limit, and sets TC if it drops records. Returns `None` if it cannot be encoded.
+fn encode_truncated(mut packet: Packet<'_>, size_max: usize) -> Option<Vec<u8>> {
     loop {
         let bytes = packet.build_bytes_vec_compressed().ok()?;
-        if bytes.len() <= room {
+        if bytes.len() <= size_max {
             return Some(bytes);
         }
-        // Nobody asked for these.
+        // Additional records are optional, so dropping them needs no TC flag.
         if !packet.additional_records.is_empty() {
             packet.additional_records.clear();
             continue;
@@ -258,74 +261,75 @@ fn cut(mut packet: Packet<'_>, room: usize) -> Option<Vec<u8>> {
         match packet.answers.len() {
             0 if packet.name_servers.is_empty() => return None,
             0 => packet.name_servers.clear(),
-            count => packet.answers.truncate((count * room / bytes.len()).min(count - 1)),
+            count => packet.answers.truncate((count * size_max / bytes.len()).min(count - 1)),
         }
     }
 }
 
-/// An answer that is a header only.
-fn refusal(bytes: &[u8], code: RCODE) -> Vec<u8> {
-    let (id, flags) = (number(bytes, 0).unwrap_or(0), number(bytes, 2).unwrap_or(0));
+/// A response that consists of a header only.
+fn header_only(bytes: &[u8], code: RCODE) -> Vec<u8> {
+    let (id, flags) = (read_u16(bytes, 0).unwrap_or(0), read_u16(bytes, 2).unwrap_or(0));
     let flags = 0x8000 | flags & 0x7900 | code as u16;
     [id, flags, 0, 0, 0, 0].into_iter().flat_map(u16::to_be_bytes).collect()
 }
 
-/// Says that nobody answered. The question goes back as it came, byte for byte: whoever asked knows the answer by it.
+/// A SERVFAIL response. It repeats the question byte for byte, because clients match responses by it.
 #[must_use]
-pub fn failed(bytes: &[u8]) -> Vec<u8> {
-    let mut reply = refusal(bytes, RCODE::ServerFailure);
-    if let Ok(asked) = read(bytes) {
-        // Others may be asked through this server, and there is one question.
+pub fn server_failure(bytes: &[u8]) -> Vec<u8> {
+    let mut reply = header_only(bytes, RCODE::ServerFailure);
+    if let Ok(query) = parse_query(bytes) {
+        // Set RA (recursion available) and a question count of 1.
         (reply[3], reply[5]) = (reply[3] | 0x80, 1);
-        reply.extend_from_slice(&bytes[HEAD..asked.end]);
+        reply.extend_from_slice(&bytes[HEADER_BYTES..query.end]);
     }
     reply
 }
 
-/// The question in `bytes`, asked of another name.
+/// The query in `bytes` with its name replaced by `target`.
 #[must_use]
-pub fn asked_of(bytes: &[u8], target: &str) -> Option<Vec<u8>> {
-    let asked = read(bytes).ok()?;
-    let mut packet = Packet::new_query(asked.id);
+pub fn query_for_target(bytes: &[u8], target: &str) -> Option<Vec<u8>> {
+    let query = parse_query(bytes).ok()?;
+    let mut packet = Packet::new_query(query.id);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
-    let kind = QTYPE::TYPE(TYPE::from(asked.kind));
+    let kind = QTYPE::TYPE(TYPE::from(query.kind));
     packet.questions.push(Question::new(Name::new(target).ok()?, kind, QCLASS::CLASS(CLASS::IN), false));
     packet.build_bytes_vec().ok()
 }
 
-/// What others said of the last alias's target, as the answer to the question in `bytes`.
+/// Builds the response to the query in `bytes` from the CNAME chain and the upstream response for its last target.
 #[must_use]
-pub fn joined(bytes: &[u8], aliases: &[(String, Data)], said: &[u8], tcp: bool) -> Vec<u8> {
-    let (Ok(asked), Ok(said)) = (read(bytes), Packet::parse(said)) else { return failed(bytes) };
-    let mut packet = head(&asked, said.rcode());
+pub fn merge_response(bytes: &[u8], aliases: &[(String, RecordData)], upstream: &[u8], tcp: bool) -> Vec<u8> {
+    let (Ok(query), Ok(upstream)) = (parse_query(bytes), Packet::parse(upstream)) else { return server_failure(bytes) };
+    let mut packet = empty_response(&query, upstream.rcode());
     for (at, (name, data)) in aliases.iter().enumerate() {
-        let name = if at == 0 { Some(own(&asked)) } else { Name::new(name).ok() };
+        let name = if at == 0 { Some(query_name(&query)) } else { Name::new(name).ok() };
         packet.answers.extend(name.and_then(|name| record(name, data)));
     }
-    packet.answers.extend(said.answers);
-    packet.name_servers = said.name_servers;
-    cut(packet, room(&asked, tcp)).unwrap_or_else(|| failed(bytes))
+    packet.answers.extend(upstream.answers);
+    packet.name_servers = upstream.name_servers;
+    encode_truncated(packet, size_limit(&query, tcp)).unwrap_or_else(|| server_failure(bytes))
 }
 
-/// Whether `reply` answers this question, whatever it says.
+/// Whether `reply` has the ID and the question of the query.
 #[must_use]
-pub fn answers(bytes: &[u8], reply: &[u8]) -> bool {
-    let Ok(asked) = read(bytes) else { return false };
-    let same = reply.get(HEAD..asked.end).is_some_and(|own| own.eq_ignore_ascii_case(&bytes[HEAD..asked.end]));
-    same && reply.get(..2) == bytes.get(..2) && number(reply, 2).is_some_and(|flags| flags & 0x8000 != 0)
+pub fn is_response_to(bytes: &[u8], reply: &[u8]) -> bool {
+    let Ok(query) = parse_query(bytes) else { return false };
+    let same =
+        reply.get(HEADER_BYTES..query.end).is_some_and(|own| own.eq_ignore_ascii_case(&bytes[HEADER_BYTES..query.end]));
+    same && reply.get(..2) == bytes.get(..2) && read_u16(reply, 2).is_some_and(|flags| flags & 0x8000 != 0)
 }
 
-/// Whether who answered could say something: that a name does not exist, too.
+/// Whether the response code is NOERROR or NXDOMAIN.
 #[must_use]
-pub fn says_something(reply: &[u8]) -> bool {
-    number(reply, 2).is_some_and(|flags| matches!(flags & 15, 0 | 3))
+pub fn is_conclusive(reply: &[u8]) -> bool {
+    read_u16(reply, 2).is_some_and(|flags| matches!(flags & 15, 0 | 3))
 }
 
-/// Seconds for which the answer may be kept; none if it is cut.
+/// Seconds for which the response may be cached: 0 if it is truncated or an error.
 #[must_use]
-pub fn lasts(reply: &[u8]) -> u32 {
+pub fn cache_ttl(reply: &[u8]) -> u32 {
     let Ok(packet) = Packet::parse(reply) else { return 0 };
-    if packet.has_flags(PacketFlag::TRUNCATION) || !says_something(reply) {
+    if packet.has_flags(PacketFlag::TRUNCATION) || !is_conclusive(reply) {
         return 0;
     }
     packet.answers.iter().chain(&packet.name_servers).map(|record| record.ttl).min().unwrap_or(0)

@@ -1,38 +1,39 @@
-//! `rutter.dev/hello`: an image that is always here, made of the running binary and the libraries it is linked to.
+//! The built-in image `rutter.dev/hello`, made of the running binary and its shared libraries. It needs no registry.
 use super::reference::Reference;
-use super::{Config, Image};
+use super::{Image, ImageConfig};
 use std::path::{Path, PathBuf};
 
-/// Any tag is the same image.
+/// Returns the same image for every tag.
 ///
 /// # Errors
-/// If the binary or its libraries cannot be placed.
+/// If the binary or its libraries cannot be linked or copied.
 pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, String> {
-    let meta = std::fs::metadata(binary).map_err(|why| format!("reading the binary {}: {why}", binary.display()))?;
+    let meta =
+        std::fs::metadata(binary).map_err(|error| format!("cannot read the binary {}: {error}", binary.display()))?;
     let stamp =
         meta.modified().ok().and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok()).unwrap_or_default();
     let mark = super::digest_of(format!("{} {} {}", binary.display(), meta.len(), stamp.as_nanos()).as_bytes());
-    let place = dir.join("layers").join(format!("builtin-{}", &mark["sha256:".len()..][..16]));
-    if !place.is_dir() {
-        let coming = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
-        fill(&coming, binary).map_err(|why| format!("making the built-in image: {why}"))?;
-        if std::fs::rename(&coming, &place).is_err() {
+    let layer_dir = dir.join("layers").join(format!("builtin-{}", &mark["sha256:".len()..][..16]));
+    if !layer_dir.is_dir() {
+        let temporary = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
+        fill(&temporary, binary).map_err(|error| format!("cannot create the built-in image: {error}"))?;
+        if std::fs::rename(&temporary, &layer_dir).is_err() {
             // Another pull was faster.
-            let _ = std::fs::remove_dir_all(&coming);
+            let _ = std::fs::remove_dir_all(&temporary);
         }
     }
-    let config = Config {
+    let config = ImageConfig {
         entrypoint: Some(vec!["/rutter".into(), "hello".into()]),
         env: Some(vec!["LD_LIBRARY_PATH=/lib".into(), "PATH=/:/bin".into()]),
         working_dir: "/".into(),
-        ..Config::default()
+        ..ImageConfig::default()
     };
     Ok(Image {
         id: format!("{}@{mark}", reference.repository()),
         names: vec![reference.to_string()],
         bytes: meta.len(),
         config,
-        lowers: vec![place],
+        lowers: vec![layer_dir],
         builtin: true,
     })
 }
@@ -41,13 +42,13 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
     for part in ["lib", "tmp", "etc", "proc", "sys", "dev"] {
         std::fs::create_dir_all(root.join(part))?;
     }
-    place(binary, &root.join("rutter"))?;
+    link_or_copy(binary, &root.join("rutter"))?;
     let Some(loader) = interpreter(&std::fs::read(binary)?) else { return Ok(()) };
-    // The loader itself says which libraries it would load: this is what `ldd` does.
-    let said = std::process::Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
-    for path in libraries(&String::from_utf8_lossy(&said.stdout)) {
+    // Ask the dynamic loader for the libraries, as `ldd` does.
+    let listing = std::process::Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
+    for path in libraries(&String::from_utf8_lossy(&listing.stdout)) {
         if let Some(name) = path.file_name() {
-            place(&path, &root.join("lib").join(name))?;
+            link_or_copy(&path, &root.join("lib").join(name))?;
         }
     }
     let target = root.join(loader.strip_prefix("/").unwrap_or(&loader));
@@ -55,26 +56,26 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
         std::fs::create_dir_all(parent)?;
     }
     if !target.exists() {
-        place(&loader, &target)?;
+        link_or_copy(&loader, &target)?;
     }
     Ok(())
 }
 
-/// A link costs nothing; another file system needs a copy.
-fn place(from: &Path, to: &Path) -> std::io::Result<()> {
+/// Creates a hard link, or a copy across file systems.
+fn link_or_copy(from: &Path, to: &Path) -> std::io::Result<()> {
     let from = std::fs::canonicalize(from)?;
     std::fs::hard_link(&from, to).or_else(|_| std::fs::copy(&from, to).map(drop))
 }
 
 /// Paths in the loader's own listing: `libc.so.6 => /lib/libc.so.6 (0x…)`.
-fn libraries(said: &str) -> Vec<PathBuf> {
+fn libraries(listing: &str) -> Vec<PathBuf> {
     let path = |line: &str| {
         line.split_once("=> ")
             .and_then(|(_, rest)| rest.split(' ').next())
             .filter(|path| path.starts_with('/'))
             .map(PathBuf::from)
     };
-    said.lines().filter_map(path).collect()
+    listing.lines().filter_map(path).collect()
 }
 
 /// The loader that an ELF file asks for (System V ABI: program header `PT_INTERP`, 3); `None` if it is static.
@@ -114,7 +115,7 @@ mod tests {
 
     #[test]
     fn the_loaders_listing_is_read() {
-        let said = "\tlinux-vdso.so.1 (0x1)\n\tlibc.so.6 => /lib/libc.so.6 (0x2)\n\t/lib64/ld.so (0x3)\n";
-        assert_eq!(libraries(said), [PathBuf::from("/lib/libc.so.6")]);
+        let listing = "\tlinux-vdso.so.1 (0x1)\n\tlibc.so.6 => /lib/libc.so.6 (0x2)\n\t/lib64/ld.so (0x3)\n";
+        assert_eq!(libraries(listing), [PathBuf::from("/lib/libc.so.6")]);
     }
 }

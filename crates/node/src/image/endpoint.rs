@@ -1,23 +1,25 @@
-//! Under which addresses the images of a registry are asked for: mirrors, and plain HTTP where it is allowed. Pure.
+//! Registry endpoints: mirrors, and plain HTTP where it is configured. Pure.
 use std::str::FromStr;
 
-/// One address of a registry, as `--registry HOST=URL` names it.
+/// One endpoint of a registry, from `--registry HOST=URL`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
+pub struct RegistryEndpoint {
     /// The registry as images name it: `docker.io`.
     pub registry: String,
     /// Scheme, host and port.
     pub origin: String,
-    /// The project below which a mirror keeps the registry's repositories, with a slash at its end; empty: none.
+    /// The mirror's path prefix for repositories, with a trailing slash, or empty.
     project: String,
 }
 
-impl FromStr for Endpoint {
+impl FromStr for RegistryEndpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
-            format!("{text:?} names no registry's address: say HOST=URL, as docker.io=https://mirror.example/project")
+            format!(
+                "invalid registry endpoint {text:?}: use HOST=URL, such as docker.io=https://mirror.example/project"
+            )
         };
         let (registry, url) = text.split_once('=').filter(|(registry, _)| !registry.is_empty()).ok_or_else(wrong)?;
         let (scheme, rest) = url.split_once("://").ok_or_else(wrong)?;
@@ -34,15 +36,15 @@ impl FromStr for Endpoint {
     }
 }
 
-impl std::fmt::Display for Endpoint {
+impl std::fmt::Display for RegistryEndpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}={}/{}", self.registry, self.origin, self.project)
     }
 }
 
-impl Endpoint {
-    /// The addresses of `registry` in the order in which they are tried: those of `settings`, then the registry's own, unless a
-    /// setting says how it is reached. Its own speaks HTTPS, and plain HTTP only on this machine.
+impl RegistryEndpoint {
+    /// The endpoints of `registry` in the order in which they are tried: those in `settings`, then the registry itself
+    /// unless `settings` has it. The registry itself uses HTTPS, or plain HTTP on loopback.
     #[must_use]
     pub fn of(registry: &str, settings: &[Self]) -> Vec<Self> {
         let mut found: Vec<Self> = settings.iter().filter(|endpoint| endpoint.registry == registry).cloned().collect();
@@ -57,7 +59,7 @@ impl Endpoint {
         found
     }
 
-    /// The repository under its name here.
+    /// The repository's path at this endpoint.
     #[must_use]
     pub fn repository(&self, path: &str) -> String {
         format!("{}{path}", self.project)
@@ -72,9 +74,9 @@ mod tests {
     fn mirrors_come_before_the_registry_itself() {
         let settings =
             ["docker.io=https://mirror.corp/hub/", "docker.io=http://10.0.0.7:5000", "reg.corp=http://reg.corp"];
-        let settings = settings.map(|text| text.parse::<Endpoint>().expect("an address"));
+        let settings = settings.map(|text| text.parse::<RegistryEndpoint>().expect("an address"));
         let addresses = |registry| -> Vec<String> {
-            let found = Endpoint::of(registry, &settings);
+            let found = RegistryEndpoint::of(registry, &settings);
             found.iter().map(|one| format!("{} {}", one.origin, one.repository("a/b"))).collect()
         };
         assert_eq!(
@@ -98,7 +100,7 @@ mod tests {
             "docker.io=https://",
             "a b=https://c",
         ] {
-            assert!(text.parse::<Endpoint>().is_err(), "{text}");
+            assert!(text.parse::<RegistryEndpoint>().is_err(), "{text}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The HTTP client for registries. It trusts the machine's certificates, so a company's own authority too, and uses the proxies
-//! that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` name.
+//! The HTTP client for registries. It trusts the host's CA certificates, including private CAs, and follows
+//! `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
 use bytes::Bytes;
 use http_body_util::Empty;
 use hyper::{Request, Response, Uri, body::Incoming};
@@ -14,7 +14,7 @@ use rustls::{ClientConfig, RootCertStore};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Where Linux distributions keep the certificates of all trusted authorities in one file.
+/// Paths of the CA bundle in Linux distributions.
 const BUNDLES: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
@@ -23,19 +23,19 @@ const BUNDLES: [&str; 5] = [
     "/etc/ssl/cert.pem",
 ];
 
-pub(super) struct Http {
+pub(super) struct HttpClient {
     tls: ClientConfig,
     proxies: Matcher,
     direct: Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
 }
 
-impl Http {
+impl HttpClient {
     /// Reads the certificates and the environment.
     pub(super) fn open() -> Self {
         Self::new(roots(&bundles()), Matcher::from_env())
     }
 
-    /// Without any `roots` the public authorities that are built in are trusted.
+    /// Trusts the built-in public CAs if `roots` is empty.
     fn new(roots: RootCertStore, proxies: Matcher) -> Self {
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().expect("the provider has the default versions");
@@ -50,7 +50,7 @@ impl Http {
     /// Sends the request, through a proxy by `CONNECT` if the environment names one for its address.
     pub(super) async fn request(&self, mut request: Request<Empty<Bytes>>) -> Result<Response<Incoming>, Error> {
         let Some(proxy) = self.proxies.intercept(request.uri()) else { return self.direct.request(request).await };
-        // A tunnel takes 443 where no port is named.
+        // The tunnel defaults to port 443.
         if request.uri().scheme_str() == Some("http") && request.uri().port().is_none() {
             *request.uri_mut() = with_port(request.uri(), 80);
         }
@@ -83,9 +83,9 @@ fn roots(bundles: &[PathBuf]) -> RootCertStore {
     let mut roots = RootCertStore::empty();
     for path in bundles {
         match CertificateDer::pem_file_iter(path) {
-            // A bundle may hold an old certificate that cannot be read; the others count.
+            // Skip old certificates in a bundle that cannot be parsed.
             Ok(found) => _ = roots.add_parsable_certificates(found.filter_map(Result::ok)),
-            Err(why) => tracing::warn!(path = %path.display(), %why, "trusted certificates cannot be read"),
+            Err(error) => tracing::warn!(path = %path.display(), %error, "cannot read a CA bundle, skipping it"),
         }
     }
     roots
@@ -101,7 +101,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
 
-    /// A registry `registry.test` with a certificate of a company's own authority, and where it listens.
+    /// Starts the registry `registry.test` with a certificate from a private CA.
     async fn registry(authority: &Authority) -> std::net::SocketAddr {
         let holder = CertificateSubject::ApiServer { names: vec!["registry.test".into()] };
         let own = authority.issue(&holder, Millis(rt::wall())).expect("a certificate");
@@ -127,7 +127,7 @@ mod tests {
         address
     }
 
-    /// A proxy that leads every `CONNECT` to `target`, and where it listens.
+    /// Starts a proxy that connects every `CONNECT` to `target`.
     async fn proxy(target: std::net::SocketAddr) -> std::net::SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("an address");
@@ -159,7 +159,8 @@ mod tests {
         let bundle = dir.path().join("ca.crt");
         std::fs::write(&bundle, own.authority_pem).expect("writes");
         let ask = async |roots: RootCertStore| {
-            let http = Http::new(roots, Matcher::builder().https(format!("http://{proxy}")).no("other.test").build());
+            let http =
+                HttpClient::new(roots, Matcher::builder().https(format!("http://{proxy}")).no("other.test").build());
             http.request(Request::get("https://registry.test/v2/").body(Empty::new()).expect("a request")).await
         };
         let answer = ask(roots(&[bundle])).await.expect("an answer").into_body().collect().await.expect("a body");

@@ -9,7 +9,7 @@ pub type Progress = dyn Fn(&str, u64, u64) + Send + Sync;
 /// Bytes that are read, and reported, at once.
 const READ_BYTES: usize = 256 * 1024;
 
-struct Counted<'a> {
+struct ProgressReader<'a> {
     file: File,
     step: &'a str,
     done: u64,
@@ -21,10 +21,10 @@ struct Counted<'a> {
 pub(super) fn open<'a>(path: &Path, step: &'a str, progress: &'a Progress) -> io::Result<impl io::BufRead + use<'a>> {
     let file = File::open(path)?;
     let total = file.metadata()?.len();
-    Ok(BufReader::with_capacity(READ_BYTES, Counted { file, step, done: 0, total, progress }))
+    Ok(BufReader::with_capacity(READ_BYTES, ProgressReader { file, step, done: 0, total, progress }))
 }
 
-impl Read for Counted<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.file.read(buffer)?;
         self.done += count as u64;

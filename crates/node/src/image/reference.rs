@@ -1,4 +1,4 @@
-//! The name of an image: registry, repository, tag or digest, as Docker's distribution reads it. Pure.
+//! Parses image references (registry, repository, tag, digest) as Docker's distribution project does. Pure.
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,16 +10,16 @@ pub struct Reference {
     pub digest: Option<String>,
 }
 
-/// The registry of the image that is the binary itself.
+/// Registry and repository of the built-in image.
 const BUILTIN: (&str, &str) = ("rutter.dev", "hello");
 
 impl Reference {
-    /// Reads a name.
+    /// Parses an image reference.
     ///
     /// # Errors
-    /// In words, if it is none: `InvalidImageName`.
+    /// The message for `InvalidImageName`.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = |why: &str| Err(format!("couldn't parse image name {text:?}: {why}"));
+        let wrong = |error: &str| Err(format!("couldn't parse image name {text:?}: {error}"));
         if text.is_empty() || text.len() > 512 {
             return wrong("it is empty or too long");
         }
@@ -28,7 +28,7 @@ impl Reference {
             None => (text, None),
         };
         if digest.as_ref().is_some_and(|digest| super::hex(digest).is_err()) {
-            return wrong("its digest is not sha256 and 64 digits");
+            return wrong("the digest must be sha256: followed by 64 hex digits");
         }
         let (first, path) = rest.split_once('/').unwrap_or(("", rest));
         let (registry, path) = match first.contains(['.', ':']) || first == "localhost" {
@@ -47,16 +47,16 @@ impl Reference {
                 && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"._-".contains(&b))
         };
         if !path.split('/').all(letters) {
-            return wrong("the repository has letters that none may have (lower case, digits, . _ - and / only)");
+            return wrong("invalid repository name (use lower-case letters, digits, . _ - and / only)");
         }
         if tag.as_ref().is_some_and(|tag| {
             tag.is_empty() || tag.len() > 128 || !tag.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
         }) {
-            return wrong("the tag is not one");
+            return wrong("the tag must be 1 to 128 letters, digits, . _ or -");
         }
         let host = registry.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '[');
         if !host || !registry.bytes().all(|b| b.is_ascii_alphanumeric() || b".:-[]".contains(&b)) {
-            return wrong("the registry is not a host");
+            return wrong("invalid registry host");
         }
         let tag = tag.or_else(|| digest.is_none().then(|| "latest".to_owned()));
         Ok(Self { registry: registry.into(), path, tag, digest })
@@ -72,13 +72,13 @@ impl Reference {
         format!("{}/{}", self.registry, self.path)
     }
 
-    /// What is asked of the registry: the digest if there is one.
+    /// The digest if there is one, else the tag.
     #[must_use]
     pub fn version(&self) -> &str {
         self.digest.as_deref().or(self.tag.as_deref()).unwrap_or("latest")
     }
 
-    /// A file's name for it: a digest of the text, since names are longer than file names and hold slashes.
+    /// A file name for the reference. It is a hash, because references can be too long and contain slashes.
     #[must_use]
     pub fn file(&self) -> String {
         super::digest_of(self.to_string().as_bytes()).split_off("sha256:".len())

@@ -1,10 +1,10 @@
-//! Images on this machine: content by digest, layers unpacked once, names that point at them. It fetches nothing.
+//! The local image store: blobs by digest, unpacked layers, and image names.
 use super::builtin;
-use super::endpoint::Endpoint;
+use super::endpoint::RegistryEndpoint;
 use super::progress::{self, Progress};
 use super::reference::Reference;
 use super::unpack;
-use super::{Config, Image, Manifest, digest_of, hex};
+use super::{Image, ImageConfig, Manifest, digest_of, hex};
 use crate::limits::UNPACKS_MAX;
 use crate::runtime::ImageInfo;
 use serde::Deserialize;
@@ -13,26 +13,25 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 
-/// Content and names below one directory.
-pub struct Images {
+/// An image store in one directory.
+pub struct ImageStore {
     pub(super) dir: PathBuf,
-    /// The binary that the built-in image holds.
+    /// The binary for the built-in image.
     binary: PathBuf,
-    /// Addresses of registries that differ from their names.
-    pub(super) endpoints: Vec<Endpoint>,
-    /// Images and content that are being fetched.
-    pub(super) fetching: Locks,
-    /// Images that are unpacked at the same time.
+    /// Configured registry endpoints, such as mirrors.
+    pub(super) endpoints: Vec<RegistryEndpoint>,
+    /// Locks of the images and blobs that are being downloaded.
+    pub(super) fetching: KeyedLocks,
+    /// Limits how many images are unpacked concurrently.
     pub(super) unpacking: Semaphore,
     pub(super) progress: Box<Progress>,
 }
 
-/// One holder at a time for each name.
+/// A mutex for each name.
 #[derive(Default)]
-pub(super) struct Locks(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>);
+pub(super) struct KeyedLocks(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>);
 
-impl Locks {
-    /// Waits until nobody else holds `name`.
+impl KeyedLocks {
     pub(super) async fn hold(&self, name: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -43,22 +42,23 @@ impl Locks {
     }
 }
 
-impl Images {
-    /// The images below `dir`; `binary` is what the built-in one holds.
+impl ImageStore {
+    /// Opens the store in `dir`. `binary` goes into the built-in image.
     ///
     /// # Errors
     /// If the directory cannot be used.
     pub fn open(dir: &Path, binary: &Path) -> Result<Self, String> {
         for part in ["blobs/sha256", "layers", "names", "coming"] {
-            std::fs::create_dir_all(dir.join(part)).map_err(|why| format!("making the image store: {why}"))?;
+            std::fs::create_dir_all(dir.join(part))
+                .map_err(|error| format!("cannot create the image store: {error}"))?;
         }
-        // Whole: a container's root is mounted by a process that works elsewhere.
-        let dir = dir.canonicalize().map_err(|why| format!("{}: {why}", dir.display()))?;
+        // The path must be absolute: the shim mounts layers from another working directory.
+        let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
         let images = Self {
             dir,
             binary: binary.to_owned(),
             endpoints: Vec::new(),
-            fetching: Locks::default(),
+            fetching: KeyedLocks::default(),
             unpacking: Semaphore::new(UNPACKS_MAX),
             progress: Box::new(|_, _, _| ()),
         };
@@ -66,22 +66,22 @@ impl Images {
         Ok(images)
     }
 
-    /// The same store, whose pulls ask for images at these addresses too.
+    /// Sets the registry endpoints for pulls.
     #[must_use]
-    pub fn with_endpoints(self, endpoints: Vec<Endpoint>) -> Self {
+    pub fn with_endpoints(self, endpoints: Vec<RegistryEndpoint>) -> Self {
         Self { endpoints, ..self }
     }
 
-    /// The same store, which reports to `progress` while it reads archives and unpacks layers.
+    /// Sets the callback for progress in reading archives and unpacking layers.
     #[must_use]
     pub fn with_progress(self, progress: Box<Progress>) -> Self {
         Self { progress, ..self }
     }
 
-    /// The image of that name, if it is here.
+    /// Looks up a local image.
     ///
     /// # Errors
-    /// If the name is none, or what is kept of it cannot be read.
+    /// If the name is invalid or the metadata cannot be read.
     pub fn find(&self, name: &str) -> Result<Option<Image>, String> {
         let reference = Reference::parse(name)?;
         if reference.is_builtin() {
@@ -91,18 +91,19 @@ impl Images {
         match std::fs::read(&path) {
             Ok(bytes) => self
                 .read(&bytes)
-                .map_err(|why| format!("what is kept of image {name} is damaged ({why}); pull it again")),
-            Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(why) => Err(format!("reading what is kept of image {name}: {why}")),
+                .map_err(|error| format!("the metadata of image {name} is corrupt ({error}); pull it again")),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(format!("cannot read the metadata of image {name}: {error}")),
         }
     }
 
-    /// Every image that is here.
+    /// Lists the local images.
     ///
     /// # Errors
     /// If the store cannot be read.
     pub fn all(&self) -> Result<Vec<ImageInfo>, String> {
-        let entries = std::fs::read_dir(self.dir.join("names")).map_err(|why| format!("listing images: {why}"))?;
+        let entries =
+            std::fs::read_dir(self.dir.join("names")).map_err(|error| format!("cannot list images: {error}"))?;
         let mut by_id: BTreeMap<String, ImageInfo> = BTreeMap::new();
         for entry in entries.flatten() {
             let Some(image) = std::fs::read(entry.path()).ok().and_then(|bytes| self.read(&bytes).ok().flatten())
@@ -115,16 +116,16 @@ impl Images {
         Ok(by_id.into_values().collect())
     }
 
-    /// Unpacks what a manifest in the store names, and gives it the name.
+    /// Unpacks the layers of a stored manifest and registers the image under `reference`.
     ///
     /// # Errors
-    /// If content is missing or is not what the manifest says.
-    pub fn keep(&self, reference: &Reference, manifest_digest: &str) -> Result<Image, String> {
-        let manifest: Manifest = self.json(manifest_digest)?;
-        let config: ConfigFile = self.json(&manifest.config.digest)?;
+    /// If a blob is missing or does not match the manifest.
+    pub fn register(&self, reference: &Reference, manifest_digest: &str) -> Result<Image, String> {
+        let manifest: Manifest = self.read_json(manifest_digest)?;
+        let config: ConfigFile = self.read_json(&manifest.config.digest)?;
         if config.rootfs.diff_ids.len() != manifest.layers.len() {
             return Err(format!(
-                "the image has {} layers and names {} of them",
+                "the image manifest has {} layers, but its configuration lists {}",
                 manifest.layers.len(),
                 config.rootfs.diff_ids.len()
             ));
@@ -139,13 +140,13 @@ impl Images {
         let image =
             Image { id, names: vec![reference.to_string()], bytes, config: config.config, lowers, builtin: false };
         let names = image.lowers.iter().filter_map(|lower| lower.file_name()).map(PathBuf::from).collect();
-        let text = serde_json::to_vec(&Image { lowers: names, ..image.clone() }).map_err(|why| why.to_string())?;
+        let text = serde_json::to_vec(&Image { lowers: names, ..image.clone() }).map_err(|error| error.to_string())?;
         self.write(&self.dir.join("names").join(reference.file()), &text)?;
         Ok(image)
     }
 
-    /// The image of a file in `names`; `None` if a layer of it is missing. A file names layers by their digests, so that the store
-    /// may be moved; older ones have whole paths, whose last part is the digest.
+    /// Parses a file of `names`; `None` if a layer is missing. Layers are recorded by digest, so that the store can be
+    /// moved. Older files have full paths that end in the digest.
     fn read(&self, bytes: &[u8]) -> Result<Option<Image>, serde_json::Error> {
         let mut image: Image = serde_json::from_slice(bytes)?;
         for lower in &mut image.lowers {
@@ -154,99 +155,102 @@ impl Images {
         Ok(image.lowers.iter().all(|lower| lower.is_dir()).then_some(image))
     }
 
-    /// Forgets a name. Content that no name needs goes with `remove_unused`.
+    /// Removes an image name. `remove_unused` removes its content later.
     ///
     /// # Errors
-    /// The disk's.
+    /// On an I/O error.
     pub fn remove(&self, name: &str) -> Result<(), String> {
         let reference = Reference::parse(name)?;
         match std::fs::remove_file(self.dir.join("names").join(reference.file())) {
-            Err(why) if why.kind() != std::io::ErrorKind::NotFound => Err(format!("removing image {name}: {why}")),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(format!("cannot remove image {name}: {error}"))
+            }
             _ => Ok(()),
         }
     }
 
-    /// The unpacked layer; unpacks it if need be.
+    /// Returns the layer's directory, unpacking it if necessary.
     fn layer(&self, digest: &str, diff: &str, step: &str) -> Result<PathBuf, String> {
         let blob = self.blob(digest)?;
-        let place = self.dir.join("layers").join(hex(diff)?);
-        if place.is_dir() {
-            return Ok(place);
+        let layer_dir = self.dir.join("layers").join(hex(diff)?);
+        if layer_dir.is_dir() {
+            return Ok(layer_dir);
         }
-        let coming = self.dir.join("coming").join(format!("{:016x}", rt::random()));
-        let unpacked = std::fs::create_dir_all(&coming)
+        let temporary = self.dir.join("coming").join(format!("{:016x}", rt::random()));
+        let unpacked = std::fs::create_dir_all(&temporary)
             .and_then(|()| progress::open(&blob, step, &self.progress))
-            .map_err(|why| format!("{step}: {why}"))
-            .and_then(|blob| unpack::layer(blob, &coming));
+            .map_err(|error| format!("{step}: {error}"))
+            .and_then(|blob| unpack::layer(blob, &temporary));
         let unpacked = unpacked.and_then(|digest| match digest == diff {
-            true => match std::fs::rename(&coming, &place) {
+            true => match std::fs::rename(&temporary, &layer_dir) {
                 // Another image with this layer was faster.
-                Err(_) if place.is_dir() => {
-                    let _ = std::fs::remove_dir_all(&coming);
+                Err(_) if layer_dir.is_dir() => {
+                    let _ = std::fs::remove_dir_all(&temporary);
                     Ok(())
                 }
-                done => done.map_err(|why| format!("placing a layer: {why}")),
+                done => done.map_err(|error| format!("cannot move a layer into the image store: {error}")),
             },
-            false => Err(format!("a layer's content is {digest}, the image says {diff}")),
+            false => Err(format!("a layer has digest {digest}, but the image configuration expects {diff}")),
         });
-        if let Err(why) = unpacked {
-            let _ = std::fs::remove_dir_all(&coming);
-            return Err(why);
+        if let Err(error) = unpacked {
+            let _ = std::fs::remove_dir_all(&temporary);
+            return Err(error);
         }
-        Ok(place)
+        Ok(layer_dir)
     }
 
-    /// Where content of that digest stands.
+    /// The path of a blob.
     ///
     /// # Errors
-    /// If the digest is not of a kind we know.
+    /// If the digest is not sha256.
     pub fn blob(&self, digest: &str) -> Result<PathBuf, String> {
         Ok(self.dir.join("blobs/sha256").join(hex(digest)?))
     }
 
-    /// Takes content in under its digest.
+    /// Stores a blob.
     ///
     /// # Errors
-    /// If it has another digest.
+    /// If the bytes do not match the digest.
     pub fn put(&self, digest: &str, bytes: &[u8]) -> Result<(), String> {
         let found = digest_of(bytes);
         if found != digest {
-            return Err(format!("content with digest {found} came for {digest}"));
+            return Err(format!("a blob has digest {found}, expected {digest}"));
         }
         self.write(&self.blob(digest)?, bytes)
     }
 
-    /// A place for content that is still coming.
+    /// A new path for an incomplete download.
     #[must_use]
-    pub fn coming(&self) -> PathBuf {
+    pub fn temporary_path(&self) -> PathBuf {
         self.dir.join("coming").join(format!("{:016x}", rt::random()))
     }
 
-    /// Takes a file in that was written to `coming` and whose digest is known.
+    /// Moves a verified temporary file into the store.
     ///
     /// # Errors
-    /// The disk's.
-    pub fn take(&self, coming: &Path, digest: &str) -> Result<(), String> {
-        std::fs::rename(coming, self.blob(digest)?).map_err(|why| format!("placing content: {why}"))
+    /// On an I/O error.
+    pub fn commit_blob(&self, temporary: &Path, digest: &str) -> Result<(), String> {
+        std::fs::rename(temporary, self.blob(digest)?)
+            .map_err(|error| format!("cannot move a blob into the image store: {error}"))
     }
 
-    pub(super) fn json<T: serde::de::DeserializeOwned>(&self, digest: &str) -> Result<T, String> {
-        let bytes = std::fs::read(self.blob(digest)?).map_err(|why| format!("content {digest} is missing: {why}"))?;
-        serde_json::from_slice(&bytes).map_err(|why| format!("content {digest} is not what an image needs: {why}"))
+    pub(super) fn read_json<T: serde::de::DeserializeOwned>(&self, digest: &str) -> Result<T, String> {
+        let bytes = std::fs::read(self.blob(digest)?).map_err(|error| format!("cannot read blob {digest}: {error}"))?;
+        serde_json::from_slice(&bytes).map_err(|error| format!("cannot parse blob {digest}: {error}"))
     }
 
     fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), String> {
-        let coming = self.coming();
-        std::fs::write(&coming, bytes)
-            .and_then(|()| std::fs::rename(&coming, path))
-            .map_err(|why| format!("writing {}: {why}", path.display()))
+        let temporary = self.temporary_path();
+        std::fs::write(&temporary, bytes)
+            .and_then(|()| std::fs::rename(&temporary, path))
+            .map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 }
 
 #[derive(Deserialize)]
 struct ConfigFile {
     #[serde(default)]
-    config: Config,
+    config: ImageConfig,
     rootfs: RootFs,
 }
 
@@ -261,7 +265,7 @@ mod tests {
     use serde_json::json;
 
     /// An image with one layer, whose archive is empty.
-    fn load(images: &Images) -> Image {
+    fn load(images: &ImageStore) -> Image {
         let layer = vec![0_u8; 1_024];
         let config = json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}}).to_string();
         let manifest =
@@ -271,14 +275,14 @@ mod tests {
             images.put(&digest_of(bytes), bytes).expect("keeps");
         }
         let reference = Reference::parse("localhost/a:1").expect("a name");
-        images.keep(&reference, &digest_of(manifest.as_bytes())).expect("an image")
+        images.register(&reference, &digest_of(manifest.as_bytes())).expect("an image")
     }
 
     #[test]
     fn what_a_killed_load_has_left_is_removed_at_the_next_start() {
         let dir = tempfile::tempdir().expect("a directory");
-        let open = || Images::open(dir.path(), Path::new("/none")).expect("opens");
-        let (loading, part) = (open().hold(), open().coming());
+        let open = || ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        let (loading, part) = (open().hold(), open().temporary_path());
         std::fs::create_dir(&part).expect("a directory");
         open();
         assert!(part.exists(), "its load still runs");
@@ -292,7 +296,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (report, reports) = std::sync::mpsc::channel();
         let progress = move |step: &str, done, total| report.send((step.to_owned(), done, total)).expect("is heard");
-        load(&Images::open(dir.path(), Path::new("/none")).expect("opens").with_progress(Box::new(progress)));
+        load(&ImageStore::open(dir.path(), Path::new("/none")).expect("opens").with_progress(Box::new(progress)));
         assert_eq!(reports.try_iter().last(), Some(("unpacking layer 1 of 1".into(), 1_024, 1_024)));
     }
 
@@ -302,15 +306,15 @@ mod tests {
         let here = std::env::current_dir().expect("a working directory");
         let up: PathBuf = here.components().skip(1).map(|_| "..").collect();
         let relative = up.join(dir.path().strip_prefix("/").expect("a whole path")).join("old");
-        let made = load(&Images::open(&relative, Path::new("/none")).expect("opens"));
+        let made = load(&ImageStore::open(&relative, Path::new("/none")).expect("opens"));
         assert!(made.lowers.iter().all(|lower| lower.is_absolute() && lower.is_dir()), "{made:?}");
 
         std::fs::rename(dir.path().join("old"), dir.path().join("new")).expect("moves");
-        let moved = Images::open(&dir.path().join("new"), Path::new("/none")).expect("opens");
+        let moved = ImageStore::open(&dir.path().join("new"), Path::new("/none")).expect("opens");
         let found = moved.find("localhost/a:1").expect("reads").expect("the image");
         assert!(found.lowers.len() == 1 && found.lowers[0].is_dir(), "{found:?}");
 
-        // As it was written before: the path by which the store was opened.
+        // The older format has the path with which the store was opened.
         let digest = found.lowers[0].file_name().unwrap_or_default();
         let old = Image { lowers: vec![Path::new(".rutter/images/layers").join(digest)], ..found.clone() };
         let file = moved.dir.join("names").join(Reference::parse("localhost/a:1").expect("a name").file());

@@ -1,5 +1,5 @@
-//! Unpacks a layer into a directory that overlay can use as a lower one: whiteouts become overlay's own marks (OCI image
-//! specification, "Layer Filesystem Changeset"). A hostile layer can neither leave the directory nor fill the disk unseen.
+//! Unpacks a layer into a lower directory for overlayfs, converting whiteouts (OCI image specification, "Layer
+//! Filesystem Changeset"). A malicious layer cannot write outside the directory or exceed the size limits.
 use crate::limits::{IMAGE_FILES_MAX, LAYER_BYTES_MAX};
 use flate2::read::MultiGzDecoder;
 use nix::libc;
@@ -9,14 +9,14 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
-/// Reads through, counting and digesting what comes out of the compression.
-struct Measured<R> {
+/// A reader that counts and hashes the decompressed bytes.
+struct HashingReader<R> {
     inner: R,
     digest: Sha256,
     bytes: u64,
 }
 
-impl<R: Read> Read for Measured<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.bytes += count as u64;
@@ -28,28 +28,28 @@ impl<R: Read> Read for Measured<R> {
     }
 }
 
-/// Unpacks the layer in `blob` into `into`; the digest of the uncompressed archive.
+/// Unpacks `blob` into `into` and returns the digest of the uncompressed archive (the DiffID).
 ///
 /// # Errors
-/// In words, if it is damaged, leaves its directory, or the disk refuses.
+/// If the layer is corrupt, has a path outside its root, or cannot be written.
 pub fn layer(mut blob: impl io::BufRead, into: &Path) -> Result<String, String> {
-    let words = |why: io::Error| {
-        let cause = std::error::Error::source(&why).map(|cause| format!(": {cause}")).unwrap_or_default();
-        format!("unpacking a layer: {why}{cause}")
+    let failed = |error: io::Error| {
+        let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
+        format!("cannot unpack a layer: {error}{cause}")
     };
     let mut head = [0; 4];
-    let known = blob.read(&mut head).map_err(words)?;
+    let known = blob.read(&mut head).map_err(failed)?;
     let file = head[..known].chain(blob);
     let inner: Box<dyn Read + '_> = match head {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
         [0x28, 0xb5, 0x2f, 0xfd] => Box::new(super::zstd::Decoder::new(file)),
         _ => Box::new(file),
     };
-    let mut measured = Measured { inner, digest: Sha256::new(), bytes: 0 };
-    let into = std::fs::canonicalize(into).map_err(words)?;
-    unpack(&mut measured, &into).map_err(words)?;
-    // What stands after the archive's end belongs to the digest too.
-    io::copy(&mut measured, &mut io::sink()).map_err(words)?;
+    let mut measured = HashingReader { inner, digest: Sha256::new(), bytes: 0 };
+    let into = std::fs::canonicalize(into).map_err(failed)?;
+    unpack(&mut measured, &into).map_err(failed)?;
+    // The digest also covers bytes after the end of the archive.
+    io::copy(&mut measured, &mut io::sink()).map_err(failed)?;
     Ok(super::digest_text(&measured.digest.finalize()))
 }
 
@@ -76,31 +76,31 @@ fn unpack(from: &mut impl Read, into: &Path) -> io::Result<()> {
             _ => {}
         }
         if !entry.unpack_in(into)? {
-            return Err(io::Error::other(format!("the layer names {}, which is outside of it", path.display())));
+            return Err(io::Error::other(format!("path {} is outside the layer's root", path.display())));
         }
     }
     Ok(())
 }
 
-/// Marks that lower layers' `hidden` beside `path` is gone; `.wh..opq` hides all of them in the directory.
+/// Creates the overlayfs whiteout for `hidden`. `.wh..opq` makes the whole directory opaque.
 fn whiteout(into: &Path, path: &Path, hidden: &[u8], root: bool) -> io::Result<()> {
     let parent = path.parent().unwrap_or(Path::new(""));
     if hidden.is_empty() || hidden == b".." || hidden == b"." {
-        return Err(io::Error::other(format!("the layer hides {}, which is outside of it", path.display())));
+        return Err(io::Error::other(format!("whiteout {} is outside the layer's root", path.display())));
     }
-    let place = inside(into, parent)?;
+    let resolved = create_dir_within(into, parent)?;
     if hidden == b".wh..opq" {
-        let place = CString::new(place.as_os_str().as_bytes()).map_err(io::Error::other)?;
+        let resolved = CString::new(resolved.as_os_str().as_bytes()).map_err(io::Error::other)?;
         let name = if root { c"trusted.overlay.opaque" } else { c"user.overlay.opaque" };
-        // SAFETY: both names end in a zero byte and the value's length is its own.
-        let done = unsafe { libc::lsetxattr(place.as_ptr(), name.as_ptr(), b"y".as_ptr().cast(), 1, 0) };
+        // SAFETY: both strings are NUL-terminated, and the value has the given length.
+        let done = unsafe { libc::lsetxattr(resolved.as_ptr(), name.as_ptr(), b"y".as_ptr().cast(), 1, 0) };
         return if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
     }
-    let target = place.join(std::ffi::OsStr::from_bytes(hidden));
+    let target = resolved.join(std::ffi::OsStr::from_bytes(hidden));
     let _ = std::fs::remove_file(&target);
     if !root {
-        // Only root makes devices; who merges layers without overlay reads the mark by its name.
-        return std::fs::write(place.join(path.file_name().unwrap_or_default()), b"");
+        // Only root can create the whiteout device. Without root the `.wh.` file stays as the marker.
+        return std::fs::write(resolved.join(path.file_name().unwrap_or_default()), b"");
     }
     let target = CString::new(target.as_os_str().as_bytes()).map_err(io::Error::other)?;
     // SAFETY: the path ends in a zero byte.
@@ -110,26 +110,26 @@ fn whiteout(into: &Path, path: &Path, hidden: &[u8], root: bool) -> io::Result<(
     }
 }
 
-/// The directory `path` below `into`, made if need be; a part at a time, so that nothing is made through a link that leaves it.
-fn inside(into: &Path, path: &Path) -> io::Result<PathBuf> {
-    let mut place = into.to_owned();
+/// Creates the directory `path` under `into` one component at a time, so that no symlink can lead outside.
+fn create_dir_within(into: &Path, path: &Path) -> io::Result<PathBuf> {
+    let mut resolved = into.to_owned();
     for part in path.components() {
         match part {
             Component::CurDir => continue,
-            Component::Normal(part) => place.push(part),
-            _ => return Err(io::Error::other(format!("the layer names {}, which is outside of it", path.display()))),
+            Component::Normal(part) => resolved.push(part),
+            _ => return Err(io::Error::other(format!("path {} is outside the layer's root", path.display()))),
         }
-        match std::fs::symlink_metadata(&place) {
+        match std::fs::symlink_metadata(&resolved) {
             Ok(meta) if meta.is_dir() => {}
-            Ok(_) => place = std::fs::canonicalize(&place)?,
-            Err(why) if why.kind() == io::ErrorKind::NotFound => std::fs::create_dir(&place)?,
-            Err(why) => return Err(why),
+            Ok(_) => resolved = std::fs::canonicalize(&resolved)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => std::fs::create_dir(&resolved)?,
+            Err(error) => return Err(error),
         }
-        if !place.starts_with(into) {
-            return Err(io::Error::other(format!("the layer names {} through a link that leaves it", path.display())));
+        if !resolved.starts_with(into) {
+            return Err(io::Error::other(format!("path {} follows a symlink out of the layer's root", path.display())));
         }
     }
-    Ok(place)
+    Ok(resolved)
 }
 
 #[cfg(test)]
@@ -147,7 +147,7 @@ mod tests {
             header.set_uid(0);
             header.set_gid(0);
             header.set_mtime(0);
-            // The builder refuses paths that leave; a hostile archive is written by hand.
+            // The builder rejects paths with `..`, so write the header by hand.
             let name = path.as_bytes();
             header.as_mut_bytes()[..name.len()].copy_from_slice(name);
             header.set_cksum();
@@ -189,7 +189,7 @@ mod tests {
             assert!(result.is_err(), "{entries:?}");
             assert!(!dir.path().join("evil").exists());
         }
-        // A link out, and then a mark behind it: nothing may be made outside on the way.
+        // A whiteout behind a symlink to the outside must not create directories there.
         let mut builder = tar::Builder::new(Vec::new());
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(tar::EntryType::Symlink);
@@ -203,7 +203,7 @@ mod tests {
         bytes.truncate(512);
         bytes.extend(archive(&[("out/evil/.wh.x", b"")]));
         let (dir, result) = unpacked(&bytes);
-        assert!(result.as_ref().is_err_and(|why| why.contains("a link that leaves it")), "{result:?}");
+        assert!(result.as_ref().is_err_and(|error| error.contains("follows a symlink out")), "{result:?}");
         assert!(!dir.path().join("evil").exists());
         let (_dir, result) = unpacked(b"this is no archive, whatever its name says it is");
         assert!(result.is_err());

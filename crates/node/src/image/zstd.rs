@@ -21,7 +21,7 @@ impl<R: BufRead> Decoder<R> {
                 Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame { length, .. })) => {
                     io::copy(&mut self.source.by_ref().take(u64::from(length)), &mut io::sink())?;
                 }
-                Err(why) => return Err(io::Error::other(why)),
+                Err(error) => return Err(io::Error::other(error)),
             }
         }
         Ok(false)

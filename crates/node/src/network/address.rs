@@ -1,22 +1,22 @@
-//! The node's range of pod addresses, and the next free one. Pure.
+//! IPv4 CIDRs and the allocation of pod addresses. Pure.
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::Ipv4Addr;
 
 /// An IPv4 range as CIDR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Range {
+pub struct Cidr {
     base: u32,
     pub length: u8,
 }
 
-impl Range {
-    /// Reads `10.244.3.0/24`.
+impl Cidr {
+    /// Parses a pod CIDR such as `10.244.3.0/24`.
     ///
     /// # Errors
-    /// In words, if it is none or has no room for the gateway and a pod.
+    /// If it is invalid, or its prefix length is not 8 to 29.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (ip, length) = text.split_once('/').ok_or_else(|| format!("podCIDR {text:?} is no range"))?;
+        let (ip, length) = text.split_once('/').ok_or_else(|| format!("podCIDR {text:?} is not in CIDR notation"))?;
         let ip: Ipv4Addr = ip.parse().map_err(|_| format!("podCIDR {text:?}: only IPv4 ranges are supported"))?;
         let length: u8 = length.parse().map_err(|_| format!("podCIDR {text:?} has no prefix length"))?;
         if !(8..=29).contains(&length) {
@@ -25,14 +25,14 @@ impl Range {
         Ok(Self { base: ip.to_bits() & (u32::MAX << (32 - length)), length })
     }
 
-    /// The range of this length in which `ip` is: any that a network may have.
+    /// The CIDR that contains `ip`. Any prefix length is allowed.
     #[must_use]
     pub fn around(ip: Ipv4Addr, length: u8) -> Self {
         let length = length.min(32);
         Self { base: ip.to_bits() & u32::MAX.checked_shl(32 - u32::from(length)).unwrap_or(0), length }
     }
 
-    /// Its first address, which no pod gets.
+    /// The network address, which no pod gets.
     #[must_use]
     pub fn network(self) -> Ipv4Addr {
         Ipv4Addr::from_bits(self.base)
@@ -43,7 +43,7 @@ impl Range {
         Self::around(ip, self.length).base == self.base
     }
 
-    /// Whether the other is part of it, or the same.
+    /// Whether `other` is a subnet of this CIDR or equal to it.
     #[must_use]
     pub fn contains(self, other: Self) -> bool {
         self.length <= other.length && self.holds(other.network())
@@ -58,16 +58,16 @@ impl Range {
         1 << (32 - u32::from(self.length))
     }
 
-    /// The node's own address among its pods: the first after the network's.
+    /// The node's address in the pod network: the first host address.
     #[must_use]
     pub fn gateway(self) -> Ipv4Addr {
         Ipv4Addr::from_bits(self.base + 1)
     }
 
-    /// The next free address after `last`, around the range: an address given back rests as long as it can.
+    /// The next free address after `last`, wrapping around, so that a released address is reused as late as possible.
     #[must_use]
     pub fn next(self, used: &BTreeSet<Ipv4Addr>, last: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
-        // Not the network's, the gateway's or the broadcast address.
+        // Skip the network, gateway and broadcast addresses.
         let (first, count) = (self.base + 2, self.size() - 3);
         let after = last
             .map(Ipv4Addr::to_bits)
@@ -77,7 +77,7 @@ impl Range {
     }
 }
 
-impl fmt::Display for Range {
+impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", Ipv4Addr::from_bits(self.base), self.length)
     }
@@ -91,11 +91,11 @@ mod tests {
     #[test]
     fn ranges_are_read_or_refused() {
         assert_eq!(
-            Range::parse("10.244.3.7/24").map(|range| (range.to_string(), range.gateway().to_string())),
+            Cidr::parse("10.244.3.7/24").map(|range| (range.to_string(), range.gateway().to_string())),
             Ok(("10.244.3.0/24".into(), "10.244.3.1".into()))
         );
         for text in ["", "10.0.0.0", "fd00::/64", "10.0.0.0/30", "10.0.0.0/x", "10.0.0.0/0", "1.2.3/24"] {
-            assert!(Range::parse(text).is_err(), "{text}");
+            assert!(Cidr::parse(text).is_err(), "{text}");
         }
     }
 
@@ -103,7 +103,7 @@ mod tests {
     fn ranges_hold_and_overlap() {
         let range = |text: &str| {
             let (ip, length) = text.split_once('/').expect("a range");
-            Range::around(ip.parse().expect("an address"), length.parse().expect("a length"))
+            Cidr::around(ip.parse().expect("an address"), length.parse().expect("a length"))
         };
         let pods = range("10.244.3.0/24");
         assert!(pods.contains(range("10.244.3.9/32")) && pods.contains(pods) && !pods.contains(range("10.244.0.0/16")));
@@ -114,7 +114,7 @@ mod tests {
     proptest! {
         #[test]
         fn every_address_is_given_once_and_then_none(length in 26_u8..=29, start in any::<u32>()) {
-            let range = Range::parse(&format!("{}/{length}", Ipv4Addr::from_bits(start))).expect("a range");
+            let range = Cidr::parse(&format!("{}/{length}", Ipv4Addr::from_bits(start))).expect("a range");
             let (mut used, mut last) = (BTreeSet::new(), None);
             while let Some(ip) = range.next(&used, last) {
                 prop_assert!(used.insert(ip) && ip != range.gateway() && range.holds(ip));

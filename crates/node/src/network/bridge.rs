@@ -1,7 +1,7 @@
-//! The pod network by a bridge: a namespace and a pair of links per pod, addresses from the node's range. What it gave is on the
-//! disk, so a restarted agent takes it over. It knows nothing of services.
-use super::address::Range;
-use super::{Attached, Doing, PodNetwork, links, netns};
+//! The pod network on a Linux bridge: a network namespace and a veth pair for each pod, with an address from the pod
+//! CIDR. Allocations are on disk and survive a restart of the agent.
+use super::address::Cidr;
+use super::{Attachment, NetworkFuture, PodNetwork, links, netns};
 use crate::nft;
 use crate::runtime::{HostPort, SandboxSpec};
 use std::net::Ipv4Addr;
@@ -12,15 +12,15 @@ pub struct Bridge {
     dir: PathBuf,
     bridge: String,
     table: String,
-    /// The largest packet of a pod, if it is not the usual one.
+    /// The pods' MTU, if it is not the default.
     mtu: Option<u32>,
-    range: Mutex<Option<Range>>,
-    /// Bridge and rules stand for this range. One attachment at a time.
-    ready: tokio::sync::Mutex<Option<Range>>,
+    range: Mutex<Option<Cidr>>,
+    /// The CIDR for which bridge and rules are set up. The lock serializes attachments.
+    ready: tokio::sync::Mutex<Option<Cidr>>,
 }
 
 impl Bridge {
-    /// The network whose allocations are kept below `dir`.
+    /// Stores its allocations under `dir`.
     #[must_use]
     pub fn new(dir: &Path, agent: &str, bridge: &str) -> Self {
         let dir = dir.join("network");
@@ -34,23 +34,23 @@ impl Bridge {
         }
     }
 
-    /// The link to which pods are attached.
+    /// The name of the bridge device.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.bridge
     }
 
-    /// The largest packet of a pod, if it is not the usual one.
+    /// The pods' MTU, if it is not the default.
     #[must_use]
     pub fn mtu(&self) -> Option<u32> {
         self.mtu
     }
 
-    /// Makes the bridge, for pods that others attach to it.
+    /// Creates the bridge, for pods that CNI plug-ins attach.
     ///
     /// # Errors
-    /// In words, if the range is not known or the kernel refuses.
-    pub async fn raise(&self) -> Result<(), String> {
+    /// If the pod CIDR is unknown or the kernel returns an error.
+    pub async fn ensure(&self) -> Result<(), String> {
         let range = self.range()?;
         let mut ready = self.ready.lock().await;
         self.prepare(range).await?;
@@ -58,18 +58,17 @@ impl Bridge {
         Ok(())
     }
 
-    /// The same for pods that may send packets of this size at most.
     #[must_use]
     pub fn with_mtu(self, mtu: Option<u32>) -> Self {
         Self { mtu, ..self }
     }
 
-    fn range(&self) -> Result<Range, String> {
-        let range = self.range.lock().map_err(|_| "the network's range is lost")?;
+    fn range(&self) -> Result<Cidr, String> {
+        let range = self.range.lock().map_err(|_| "the pod CIDR lock is poisoned")?;
         range.ok_or_else(|| "the node has no podCIDR yet".to_owned())
     }
 
-    async fn give(&self, id: &str, spec: &SandboxSpec) -> Result<Attached, String> {
+    async fn attach_pod(&self, id: &str, spec: &SandboxSpec) -> Result<Attachment, String> {
         let range = self.range()?;
         let mut ready = self.ready.lock().await;
         if *ready != Some(range) {
@@ -79,27 +78,27 @@ impl Bridge {
         let ip = self.allocate(id, range)?;
         let netns = self.dir.join("netns").join(id);
         netns::make(&netns).await?;
-        let (host, inside) = names(id);
-        let pod = links::Pod { ip, range, mtu: self.mtu };
+        let (host, inside) = veth_names(id);
+        let pod = links::PodInterface { ip, range, mtu: self.mtu };
         links::join(&self.bridge, &host, &inside, &netns, pod).await?;
         if !spec.ports.is_empty() {
             let rules = self.port_rules(id, ip, &spec.ports);
             std::fs::write(self.dir.join("ports").join(id), &rules)
-                .map_err(|why| format!("keeping the rules of host ports: {why}"))?;
+                .map_err(|error| format!("cannot save the hostPort rules: {error}"))?;
             nft::apply(&rules).await?;
         }
-        Ok(Attached { netns, ips: vec![ip.to_string()] })
+        Ok(Attachment { netns, ips: vec![ip.to_string()] })
     }
 
-    async fn take(&self, id: &str) {
+    async fn detach_pod(&self, id: &str) {
         let netns = self.dir.join("netns").join(id);
         let given = self.allocation(id);
         if !netns.exists() && given.is_none() {
             return;
         }
-        // The link falls with its namespace; taking it by name first gives the address back at once.
-        if let Err(why) = links::remove(&names(id).0).await {
-            tracing::debug!(id, why, "removing a pod's link");
+        // The kernel deletes the link with its namespace, but deleting it first frees the address at once.
+        if let Err(error) = links::remove(&veth_names(id).0).await {
+            tracing::debug!(id, error, "cannot remove the veth pair of a sandbox");
         }
         netns::remove(&netns);
         let _ = std::fs::remove_file(self.dir.join("ports").join(id));
@@ -110,8 +109,8 @@ impl Bridge {
                 .map(|chain| format!("add chain ip {table} {chain}\ndelete chain ip {table} {chain}\n"))
                 .collect();
             let drop = format!("add table ip {table}\n{drop}");
-            if let Err(why) = nft::apply(&drop).await {
-                tracing::debug!(id, why, "removing a pod's host ports");
+            if let Err(error) = nft::apply(&drop).await {
+                tracing::debug!(id, error, "cannot remove the hostPort rules of a sandbox");
             }
         }
         if let Some((path, _)) = self.allocation(id) {
@@ -119,54 +118,56 @@ impl Bridge {
         }
     }
 
-    /// Writes the rules again if the table is gone: those of the bridge, and of the host ports of the pods that are here.
-    async fn again(&self) -> Result<(), String> {
-        let _turn = self.ready.lock().await;
-        if !self.dir.join("netns").exists() || nft::stands(&self.table).await {
+    /// Restores the bridge and hostPort rules if their table was deleted.
+    async fn restore_rules(&self) -> Result<(), String> {
+        let _lock = self.ready.lock().await;
+        if !self.dir.join("netns").exists() || nft::table_exists(&self.table).await {
             return Ok(());
         }
-        tracing::warn!("somebody took the rules of pods away; they are written again");
+        tracing::warn!("another program deleted the nftables table of the pod network; restoring it");
         self.write_rules().await?;
         for file in std::fs::read_dir(self.dir.join("ports")).into_iter().flatten().flatten() {
-            let rules =
-                std::fs::read_to_string(file.path()).map_err(|why| format!("reading rules of host ports: {why}"))?;
+            let rules = std::fs::read_to_string(file.path())
+                .map_err(|error| format!("cannot read the saved hostPort rules: {error}"))?;
             nft::apply(&rules).await?;
         }
         Ok(())
     }
 
-    /// Links, namespaces, bridge, rules.
+    /// Removes links, namespaces, the bridge and the rules.
     async fn clear(&self) {
         let entries = std::fs::read_dir(self.dir.join("netns")).into_iter().flatten().flatten();
         for id in entries.filter_map(|entry| entry.file_name().into_string().ok()) {
-            self.take(&id).await;
+            self.detach_pod(&id).await;
         }
         let _ = links::remove(&self.bridge).await;
         let _ = nft::apply(&format!("add table ip {0}\ndelete table ip {0}\n", self.table)).await;
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 
-    async fn prepare(&self, range: Range) -> Result<(), String> {
+    async fn prepare(&self, range: Cidr) -> Result<(), String> {
         for part in ["netns", "addresses", "ports"] {
             std::fs::create_dir_all(self.dir.join(part))
-                .map_err(|why| format!("making the network's directory: {why}"))?;
+                .map_err(|error| format!("cannot create the network's directory: {error}"))?;
         }
         links::bridge(&self.bridge, range).await?;
-        if let Err(why) = std::fs::write("/proc/sys/net/ipv4/ip_forward", "1") {
-            tracing::warn!(%why, "ip_forward cannot be set: pods reach nothing beyond this machine");
+        if let Err(error) = std::fs::write("/proc/sys/net/ipv4/ip_forward", "1") {
+            tracing::warn!(%error, "cannot enable ip_forward: pods cannot reach addresses outside this host");
         }
         let bridge = &self.bridge;
-        // Members may serve the API on this machine's loopback: pods are led there by the Service `kubernetes`, and nowhere else of it.
-        if let Err(why) = std::fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1") {
-            tracing::warn!(%why, "route_localnet cannot be set: pods do not reach an API that is served on loopback");
+        // A member may serve the API on loopback. Pods reach it through the Service `kubernetes`; the rules drop their
+        // direct traffic to loopback.
+        if let Err(error) = std::fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1") {
+            tracing::warn!(%error, "cannot enable route_localnet: pods cannot reach an API server that listens on loopback");
         }
         self.write_rules().await
     }
 
-    /// The rules without the bridge: those that Services count on hold for pods on any link.
+    /// Writes the rules without creating the bridge. The masquerade rule that Services need applies to pods on any
+    /// link.
     ///
     /// # Errors
-    /// In words, if nft refuses.
+    /// If nft fails.
     pub async fn write_rules(&self) -> Result<(), String> {
         let (table, bridge) = (&self.table, &self.bridge);
         nft::apply(&format!(
@@ -180,7 +181,7 @@ impl Bridge {
         .await
     }
 
-    /// The rules of one pod's host ports, in chains of its own: one for connections from elsewhere, one for the node's own programs.
+    /// The hostPort rules of a pod in two chains: one for incoming connections, one for local processes.
     fn port_rules(&self, id: &str, ip: Ipv4Addr, ports: &[HostPort]) -> String {
         use std::fmt::Write as _;
         let table = &self.table;
@@ -199,7 +200,7 @@ impl Bridge {
                     _ => "tcp",
                 };
                 let to = format!("fib daddr type local {address}{protocol} dport {}", port.host);
-                // A pod that connects to itself must see another source than its own address.
+                // Hairpin traffic must be masqueraded.
                 let _ = writeln!(text, "add rule ip {table} {chain} ip saddr {ip} {to} {}", nft::MARK);
                 let _ = writeln!(text, "add rule ip {table} {chain} {to} dnat to {ip}:{}", port.container);
             }
@@ -215,61 +216,62 @@ impl Bridge {
             .map(|path| (path, true))
     }
 
-    fn allocate(&self, id: &str, range: Range) -> Result<Ipv4Addr, String> {
+    fn allocate(&self, id: &str, range: Cidr) -> Result<Ipv4Addr, String> {
         let dir = self.dir.join("addresses");
         if let Some((path, _)) = self.allocation(id)
             && let Some(ip) = path.file_name().and_then(|name| name.to_str()).and_then(|name| name.parse().ok())
         {
             return Ok(ip);
         }
-        let entries = std::fs::read_dir(&dir).map_err(|why| format!("reading allocations: {why}"))?.flatten();
+        let entries =
+            std::fs::read_dir(&dir).map_err(|error| format!("cannot read the pod IP allocations: {error}"))?.flatten();
         let used = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
         let last = std::fs::read_to_string(self.dir.join("last")).ok().and_then(|text| text.parse().ok());
-        let ip = range.next(&used, last).ok_or_else(|| format!("no address of {range} is free"))?;
+        let ip = range.next(&used, last).ok_or_else(|| format!("no free pod IP in {range}"))?;
         std::fs::write(dir.join(ip.to_string()), id)
             .and_then(|()| std::fs::write(self.dir.join("last"), ip.to_string()))
-            .map_err(|why| format!("keeping an allocation: {why}"))?;
+            .map_err(|error| format!("cannot save a pod IP allocation: {error}"))?;
         Ok(ip)
     }
 }
 
 impl PodNetwork for Bridge {
-    fn set_range(&self, cidr: &str) -> Result<(), String> {
-        let range = Range::parse(cidr)?;
-        *self.range.lock().map_err(|_| "the network's range is lost")? = Some(range);
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String> {
+        let range = Cidr::parse(cidr)?;
+        *self.range.lock().map_err(|_| "the pod CIDR lock is poisoned")? = Some(range);
         Ok(())
     }
 
-    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> Doing<'a, Result<Attached, String>> {
-        Box::pin(self.give(id, spec))
+    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> NetworkFuture<'a, Result<Attachment, String>> {
+        Box::pin(self.attach_pod(id, spec))
     }
 
-    fn detach<'a>(&'a self, id: &'a str) -> Doing<'a, ()> {
-        Box::pin(self.take(id))
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()> {
+        Box::pin(self.detach_pod(id))
     }
 
-    fn restore(&self) -> Doing<'_, Result<(), String>> {
-        Box::pin(self.again())
+    fn restore(&self) -> NetworkFuture<'_, Result<(), String>> {
+        Box::pin(self.restore_rules())
     }
 
-    fn purge(&self) -> Doing<'_, ()> {
+    fn purge(&self) -> NetworkFuture<'_, ()> {
         Box::pin(self.clear())
     }
 }
 
-/// Ten digits of a digest: names of links have at most fifteen letters.
-fn mark(id: &str) -> String {
+/// Ten hex digits of a hash, because link names have at most 15 characters.
+fn short_hash(id: &str) -> String {
     crate::image::digest_of(id.as_bytes())["sha256:".len()..][..10].to_owned()
 }
 
 /// The chains of a pod's host ports.
 fn port_chains(id: &str) -> [String; 2] {
-    let mark = mark(id);
+    let mark = short_hash(id);
     [format!("port_{mark}"), format!("local_{mark}")]
 }
 
-/// The link's ends: on the machine, and inside until it is named `eth0`.
-fn names(id: &str) -> (String, String) {
-    let mark = mark(id);
+/// The names of the veth pair: the host's end, and the pod's end before it is renamed to `eth0`.
+fn veth_names(id: &str) -> (String, String) {
+    let mark = short_hash(id);
     (format!("ru{mark}"), format!("rp{mark}"))
 }

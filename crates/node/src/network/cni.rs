@@ -1,77 +1,77 @@
-//! The network of pods whose runtime calls CNI plug-ins itself, as containerd does: tells it which addresses and which bridge they get. It
-//! never changes a configuration that somebody else wrote.
-use super::address::Range;
+//! Writes the CNI configuration (bridge and pod CIDR) for runtimes that call CNI plug-ins themselves, such as
+//! containerd. It never changes another program's configuration.
+use super::address::Cidr;
 use super::bridge::Bridge;
-use super::routes::{Reach, Routes};
-use super::{Attached, Doing, PodNetwork};
+use super::routes::{DesiredRoutes, Routes};
+use super::{Attachment, NetworkFuture, PodNetwork};
 use crate::runtime::SandboxSpec;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// After those of others in the order of names: the runtime takes the first one.
+/// Sorts last, so that other configurations win: the runtime uses the first file.
 const FILE: &str = "99-rutter.conflist";
-/// The plug-ins that our configuration names.
+/// The plug-ins that Rutter's configuration needs.
 const PLUGINS: [&str; 3] = ["bridge", "host-local", "portmap"];
 
 /// Where a runtime looks for configurations and plug-ins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct CniPaths {
     pub configurations: PathBuf,
     pub plugins: Vec<PathBuf>,
 }
 
-impl Default for Place {
+impl Default for CniPaths {
     fn default() -> Self {
         let plugins = ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"].map(PathBuf::from).to_vec();
         Self { configurations: "/etc/cni/net.d".into(), plugins }
     }
 }
 
-impl Place {
-    /// Reads what containerd says of it (`cniconfig` in its status); what is not said is where it usually is.
+impl CniPaths {
+    /// Parses `cniconfig` of containerd's status. Missing fields get the default paths.
     #[must_use]
-    pub fn read(said: &Value) -> Self {
-        let usual = Self::default();
-        let plugins = said["PluginDirs"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    pub fn read(status: &Value) -> Self {
+        let defaults = Self::default();
+        let plugins = status["PluginDirs"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let plugins: Vec<PathBuf> = plugins.map(PathBuf::from).collect();
         Self {
-            configurations: said["PluginConfDir"].as_str().map_or(usual.configurations, PathBuf::from),
-            plugins: if plugins.is_empty() { usual.plugins } else { plugins },
+            configurations: status["PluginConfDir"].as_str().map_or(defaults.configurations, PathBuf::from),
+            plugins: if plugins.is_empty() { defaults.plugins } else { plugins },
         }
     }
 
-    /// The configuration that the runtime takes if ours is not there.
-    fn foreign(&self) -> Option<PathBuf> {
+    /// The first configuration of another program, if there is one.
+    fn foreign_configuration(&self) -> Option<PathBuf> {
         let entries = std::fs::read_dir(&self.configurations).into_iter().flatten().flatten();
         let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(|path| is_configuration(path)).collect();
         files.sort();
         files.into_iter().find(|path| {
             let read = std::fs::read(path).ok().and_then(|text| serde_json::from_slice(&text).ok());
-            // One that cannot be read is somebody's too, and the runtime stumbles over it.
+            // An unreadable file counts too, because the runtime fails on it.
             read.is_none_or(|read: Value| !only_loopback(&read))
         })
     }
 
-    /// The first plug-in that is not here.
-    fn missing(&self) -> Option<&'static str> {
+    /// The first required plug-in that is not installed.
+    fn missing_plugin(&self) -> Option<&'static str> {
         PLUGINS.into_iter().find(|name| !self.plugins.iter().any(|dir| dir.join(name).exists()))
     }
 }
 
-/// Whether the runtime would read the file, and it is not ours.
+/// Whether the runtime reads this file and Rutter did not write it.
 fn is_configuration(path: &Path) -> bool {
     let kind = path.extension().and_then(|extension| extension.to_str());
     matches!(kind, Some("conf" | "conflist" | "json")) && path.file_name().is_some_and(|name| name != FILE)
 }
 
-/// CRI-O's package has such a file beside the one that gives addresses.
+/// CRI-O's package installs a loopback-only file beside its network configuration.
 fn only_loopback(configuration: &Value) -> bool {
     let one = std::slice::from_ref(configuration);
     configuration["plugins"].as_array().map_or(one, Vec::as_slice).iter().all(|plugin| plugin["type"] == "loopback")
 }
 
-/// All ranges that a configuration names. Some plug-ins name none and ask elsewhere.
+/// All subnets in a configuration. Some plug-ins list none and get them elsewhere.
 fn subnets(configuration: &Value) -> Vec<&str> {
     match configuration {
         Value::Array(all) => all.iter().flat_map(subnets).collect(),
@@ -83,84 +83,84 @@ fn subnets(configuration: &Value) -> Vec<&str> {
     }
 }
 
-/// What is wrong with somebody else's configuration for a node with this range.
-fn remark(file: &Path, text: &[u8], range: Range) -> Option<String> {
+/// Returns a warning if another program's configuration is invalid or does not match the pod CIDR.
+fn check_foreign(file: &Path, text: &[u8], range: Cidr) -> Option<String> {
     let file = file.display();
     let read: Value = match serde_json::from_slice(text) {
         Ok(read) => read,
-        Err(why) => return Some(format!("{file} is no CNI configuration ({why}): correct it, or remove it")),
+        Err(error) => return Some(format!("{file} is not a valid CNI configuration ({error}): correct or remove it")),
     };
     let subnets = subnets(&read);
-    let fits = subnets.is_empty() || subnets.iter().any(|subnet| Range::parse(subnet) == Ok(range));
+    let fits = subnets.is_empty() || subnets.iter().any(|subnet| Cidr::parse(subnet) == Ok(range));
     (!fits).then(|| {
         format!(
-            "{file} gives pods addresses of {}, and other nodes look for them in {range}: remove that file, or write {range} into it",
+            "{file} assigns pod addresses from {}, but this node's podCIDR is {range}: remove that file, or set its subnet to {range}",
             subnets.join(", ")
         )
     })
 }
 
-/// Routes of a machine whose runtime calls the plug-ins: before they lead anywhere, pods must get the addresses that they lead to.
+/// Wraps `Routes`, and writes the CNI configuration first, so that pods get addresses from the routed CIDR.
 pub struct Cni {
-    place: Place,
+    paths: CniPaths,
     bridge: Arc<Bridge>,
-    /// Where the plug-in keeps who has which address.
+    /// The data directory of the `host-local` plug-in.
     addresses: PathBuf,
     routes: Arc<dyn Routes>,
 }
 
 impl Cni {
-    /// `dir`: the agent's own. `bridge`: to what pods are attached. `routes`: to those of other nodes.
+    /// `dir` is the agent's directory. Pods attach to `bridge`; `routes` connects them to other nodes.
     #[must_use]
-    pub fn new(place: Place, dir: &Path, bridge: Arc<Bridge>, routes: Arc<dyn Routes>) -> Self {
-        Self { place, bridge, addresses: dir.join("cni"), routes }
+    pub fn new(paths: CniPaths, dir: &Path, bridge: Arc<Bridge>, routes: Arc<dyn Routes>) -> Self {
+        Self { paths, bridge, addresses: dir.join("cni"), routes }
     }
 
-    fn ours(&self) -> PathBuf {
-        self.place.configurations.join(FILE)
+    fn own_file(&self) -> PathBuf {
+        self.paths.configurations.join(FILE)
     }
 
-    async fn write(&self, reach: &Reach) -> Result<Option<String>, String> {
-        let own = match reach.own {
+    async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+        let own = match desired.own {
             Some(range) => self.configure(range).await?,
             None => None,
         };
-        let others = self.routes.apply(reach).await?;
+        let others = self.routes.apply(desired).await?;
         let both: Vec<String> = own.into_iter().chain(others).collect();
         Ok(Some(both.join("; ")).filter(|text| !text.is_empty()))
     }
 
-    async fn configure(&self, range: Range) -> Result<Option<String>, String> {
-        self.bridge.set_range(&range.to_string())?;
-        let ours = self.ours();
-        if let Some(file) = self.place.foreign() {
+    async fn configure(&self, range: Cidr) -> Result<Option<String>, String> {
+        self.bridge.set_pod_cidr(&range.to_string())?;
+        let ours = self.own_file();
+        if let Some(file) = self.paths.foreign_configuration() {
             remove(&ours)?;
             self.bridge.write_rules().await?;
-            return Ok(remark(&file, &std::fs::read(&file).unwrap_or_default(), range));
+            return Ok(check_foreign(&file, &std::fs::read(&file).unwrap_or_default(), range));
         }
-        if let Some(name) = self.place.missing() {
-            let places: Vec<String> = self.place.plugins.iter().map(|dir| dir.display().to_string()).collect();
+        if let Some(name) = self.paths.missing_plugin() {
+            let dirs: Vec<String> = self.paths.plugins.iter().map(|dir| dir.display().to_string()).collect();
             return Err(format!(
-                "pods get no addresses: the CNI plug-in {name} is not in {}; install containernetworking-plugins, or tell the runtime where \
-                 they are (`bin_dir` in containerd's configuration)",
-                places.join(", ")
+                "cannot assign pod addresses: the CNI plug-in {name} is not in {}; install containernetworking-plugins, or set `bin_dir` in containerd's configuration",
+                dirs.join(", ")
             ));
         }
-        self.bridge.raise().await?;
+        self.bridge.ensure().await?;
         let text = format!("{:#}\n", self.configuration(range));
         if std::fs::read_to_string(&ours).is_ok_and(|before| before == text) {
             return Ok(None);
         }
-        // The runtime reads the directory again when a file in it is renamed, and must never see half of one.
+        // The runtime reloads the directory on a rename, and must never read a partial file.
         let new = ours.with_extension("new");
-        let written = std::fs::create_dir_all(&self.place.configurations)
+        let written = std::fs::create_dir_all(&self.paths.configurations)
             .and_then(|()| std::fs::write(&new, &text))
             .and_then(|()| std::fs::rename(&new, &ours));
-        written.map(|()| None).map_err(|why| format!("writing {}: {why}", ours.display()))
+        written.map(|()| None).map_err(|error| format!("cannot write {}: {error}", ours.display()))
     }
 
-    /// For CNI 0.4.0, which old and new plug-ins speak. Masquerading is not theirs: only we know the ranges of other nodes.
-    fn configuration(&self, range: Range) -> Value {
+    /// Uses CNI 0.4.0, which old and new plug-ins support. `ipMasq` is off, because only Rutter knows the CIDRs of
+    /// other nodes.
+    fn configuration(&self, range: Cidr) -> Value {
         let ipam =
             json!({"type": "host-local", "dataDir": self.addresses, "ranges": [[{"subnet": range.to_string()}]]});
         let mut bridge = json!({"type": "bridge", "bridge": self.bridge.name(), "isDefaultGateway": true, "forceAddress": true,
@@ -173,53 +173,56 @@ impl Cni {
     }
 
     async fn clear(&self) -> Result<(), String> {
-        remove(&self.ours())?;
+        remove(&self.own_file())?;
         let _ = std::fs::remove_dir_all(&self.addresses);
         self.routes.remove().await
     }
 }
 
 impl Routes for Cni {
-    fn apply<'a>(&'a self, reach: &'a Reach) -> Doing<'a, Result<Option<String>, String>> {
-        Box::pin(self.write(reach))
+    fn apply<'a>(&'a self, desired: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>> {
+        Box::pin(self.write(desired))
     }
 
-    fn remove(&self) -> Doing<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
         Box::pin(self.clear())
     }
 }
 
 impl PodNetwork for Cni {
-    /// A configuration for another range goes at once: without one the runtime starts no pods, and `apply` writes the new one.
-    fn set_range(&self, cidr: &str) -> Result<(), String> {
-        self.bridge.set_range(cidr)?;
-        let text = format!("{:#}\n", self.configuration(Range::parse(cidr)?));
-        match std::fs::read_to_string(self.ours()) {
-            Ok(before) if before != text => remove(&self.ours()),
+    /// Deletes a configuration for another CIDR at once, so that the runtime starts no pods until `apply` writes the
+    /// new one.
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String> {
+        self.bridge.set_pod_cidr(cidr)?;
+        let text = format!("{:#}\n", self.configuration(Cidr::parse(cidr)?));
+        match std::fs::read_to_string(self.own_file()) {
+            Ok(before) if before != text => remove(&self.own_file()),
             _ => Ok(()),
         }
     }
 
-    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> Doing<'a, Result<Attached, String>> {
+    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> NetworkFuture<'a, Result<Attachment, String>> {
         self.bridge.attach(id, spec)
     }
 
-    fn detach<'a>(&'a self, id: &'a str) -> Doing<'a, ()> {
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()> {
         self.bridge.detach(id)
     }
 
-    fn restore(&self) -> Doing<'_, Result<(), String>> {
+    fn restore(&self) -> NetworkFuture<'_, Result<(), String>> {
         self.bridge.restore()
     }
 
-    fn purge(&self) -> Doing<'_, ()> {
+    fn purge(&self) -> NetworkFuture<'_, ()> {
         self.bridge.purge()
     }
 }
 
 fn remove(file: &Path) -> Result<(), String> {
     match std::fs::remove_file(file) {
-        Err(why) if why.kind() != std::io::ErrorKind::NotFound => Err(format!("removing {}: {why}", file.display())),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(format!("cannot remove {}: {error}", file.display()))
+        }
         _ => Ok(()),
     }
 }
@@ -231,29 +234,29 @@ mod tests {
     #[test]
     fn the_configuration_of_somebody_else_is_found_and_judged() {
         let dir = tempfile::tempdir().expect("a directory");
-        let place = Place { configurations: dir.path().into(), plugins: Vec::new() };
+        let paths = CniPaths { configurations: dir.path().into(), plugins: Vec::new() };
         let write = |name: &str, text: &Value| std::fs::write(dir.path().join(name), text.to_string()).expect("writes");
-        assert_eq!((place.foreign(), place.missing()), (None, Some("bridge")));
+        assert_eq!((paths.foreign_configuration(), paths.missing_plugin()), (None, Some("bridge")));
         write(FILE, &json!({"plugins": [{"type": "bridge"}]}));
         write("200-loopback.conf", &json!({"type": "loopback"}));
         write("readme.txt", &json!({}));
-        assert_eq!(place.foreign(), None);
+        assert_eq!(paths.foreign_configuration(), None);
         write("87-podman.conflist", &json!({"plugins": [{"type": "bridge"}]}));
         write("10-flannel.conflist", &json!({"plugins": [{"type": "flannel"}]}));
-        assert_eq!(place.foreign(), Some(dir.path().join("10-flannel.conflist")));
-        let range = Range::parse("10.244.3.0/24").expect("a range");
-        let judged = |text: &str| remark(Path::new("/f"), text.as_bytes(), range);
-        assert_eq!(judged(r#"{"plugins": [{"type": "flannel"}]}"#), None, "who knows");
-        assert_eq!(judged(r#"{"plugins": [{"ipam": {"ranges": [[{"subnet": "10.244.3.0/24"}]]}}]}"#), None);
-        let why = judged(r#"{"type": "bridge", "ipam": {"subnet": "10.88.0.0/16"}}"#).expect("a remark");
-        assert!(why.contains("10.88.0.0/16") && why.contains("/f") && why.contains("10.244.3.0/24"), "{why}");
-        assert!(judged("{").is_some_and(|why| why.contains("no CNI configuration")));
+        assert_eq!(paths.foreign_configuration(), Some(dir.path().join("10-flannel.conflist")));
+        let range = Cidr::parse("10.244.3.0/24").expect("a range");
+        let checked = |text: &str| check_foreign(Path::new("/f"), text.as_bytes(), range);
+        assert_eq!(checked(r#"{"plugins": [{"type": "flannel"}]}"#), None, "the subnet is unknown");
+        assert_eq!(checked(r#"{"plugins": [{"ipam": {"ranges": [[{"subnet": "10.244.3.0/24"}]]}}]}"#), None);
+        let error = checked(r#"{"type": "bridge", "ipam": {"subnet": "10.88.0.0/16"}}"#).expect("a remark");
+        assert!(error.contains("10.88.0.0/16") && error.contains("/f") && error.contains("10.244.3.0/24"), "{error}");
+        assert!(checked("{").is_some_and(|error| error.contains("not a valid CNI configuration")));
     }
 
     #[test]
     fn places_are_read_or_the_usual_ones() {
-        let said = json!({"PluginDirs": ["/p"], "PluginConfDir": "/c"});
-        assert_eq!(Place::read(&said), Place { configurations: "/c".into(), plugins: vec!["/p".into()] });
-        assert_eq!(Place::read(&Value::Null), Place::default());
+        let status = json!({"PluginDirs": ["/p"], "PluginConfDir": "/c"});
+        assert_eq!(CniPaths::read(&status), CniPaths { configurations: "/c".into(), plugins: vec!["/p".into()] });
+        assert_eq!(CniPaths::read(&Value::Null), CniPaths::default());
     }
 }

@@ -1,13 +1,13 @@
-//! Routes to the pods of other machines by the kernel: over a VXLAN tunnel, or straight to the machines' addresses. What it wrote is read
-//! back from the kernel each time, and only the difference is changed, so that a restarted agent disturbs nothing. Each agent of a machine
-//! has routes, rules and an address of its own; the tunnel is for all of them.
-use super::Doing;
-use super::address::Range;
-use super::plan::{Plan, own_clash, plan};
-use super::routes::{Reach, Routes};
-use super::table::{TUNNEL, Table, Way};
+//! Kernel routes to the pods of other nodes, through a VXLAN tunnel or directly. Each update reads the kernel's state
+//! and changes only the difference, so a restart of the agent does not disturb traffic. Agents on one host share the
+//! tunnel; each has its own routes, rules and address.
+use super::NetworkFuture;
+use super::address::Cidr;
+use super::plan::{RoutePlan, own_cidr_conflict, plan};
+use super::routes::{DesiredRoutes, Routes};
+use super::routing_table::{PodRoute, RoutingTable, TUNNEL};
 use super::vxlan::{self, Device, OVERHEAD, PORT};
-use super::{links, peers};
+use super::{links, ping};
 use crate::limits::ROUTES_SILENT;
 use crate::nft;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,24 +15,24 @@ use std::fmt::{self, Write as _};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// Peers that are asked at one time whether they hear us.
-const PEERS_ASKED: usize = 3;
-/// What a link carries if nobody says otherwise.
+/// How many peers each connectivity check samples.
+const PEERS_SAMPLED: usize = 3;
+/// The default MTU.
 const MTU: u32 = 1_500;
 
 /// How packets get to the pods of other machines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Means {
-    /// Through a tunnel, whatever lies between the machines.
+pub enum RoutingMode {
+    /// Through a VXLAN tunnel, over any IP network.
     #[default]
     Vxlan,
-    /// As they are: the network between the machines must let them pass.
+    /// Without encapsulation: the network between the nodes must forward pod traffic.
     Direct,
-    /// Somebody else leads them: a cloud provider's table of routes, say.
+    /// Routes are managed elsewhere, for example in a cloud provider's route table.
     None,
 }
 
-impl std::str::FromStr for Means {
+impl std::str::FromStr for RoutingMode {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -40,12 +40,12 @@ impl std::str::FromStr for Means {
             "vxlan" => Ok(Self::Vxlan),
             "direct" => Ok(Self::Direct),
             "none" => Ok(Self::None),
-            _ => Err(format!("{text:?} leads to no pods: choose vxlan, direct or none")),
+            _ => Err(format!("unknown routing mode {text:?}: choose vxlan, direct or none")),
         }
     }
 }
 
-impl fmt::Display for Means {
+impl fmt::Display for RoutingMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Vxlan => "vxlan",
@@ -56,28 +56,28 @@ impl fmt::Display for Means {
 }
 
 pub struct KernelRoutes {
-    means: Means,
+    mode: RoutingMode,
     /// This machine's own address.
     ip: Option<Ipv4Addr>,
-    /// The link of this node's pods, if the agent makes it.
+    /// The pod bridge, if the agent manages it.
     bridge: Option<String>,
     table: String,
     label: String,
-    /// By this number the agent knows its routes: their priority.
+    /// The route priority (metric) that identifies this agent's routes.
     agent: u32,
     device: String,
     vni: u32,
-    /// Peers that do not hear us, and since when. One change at a time.
-    silent: tokio::sync::Mutex<BTreeMap<String, rt::Instant>>,
+    /// Since when the pods of each peer have been unreachable. The lock serializes updates.
+    unreachable_since: tokio::sync::Mutex<BTreeMap<String, rt::Instant>>,
 }
 
 impl KernelRoutes {
-    /// `agent` tells the agents of one machine from each other. `bridge`: the link of the node's pods, if the agent makes it.
+    /// `agent` distinguishes the agents of one host. `bridge` is the pod bridge, if the agent manages it.
     #[must_use]
-    pub fn new(cluster: &str, agent: &str, ip: &str, means: Means, bridge: Option<String>) -> Self {
-        let (cluster, mark) = (digits(cluster), digits(agent));
+    pub fn new(cluster: &str, agent: &str, ip: &str, mode: RoutingMode, bridge: Option<String>) -> Self {
+        let (cluster, mark) = (short_hash(cluster), short_hash(agent));
         Self {
-            means,
+            mode,
             ip: ip.parse().ok(),
             bridge,
             table: nft::table("rutter_routes", agent),
@@ -85,70 +85,72 @@ impl KernelRoutes {
             agent: mark.max(1),
             device: format!("{TUNNEL}{cluster:08x}"),
             vni: (cluster >> 8).max(1),
-            silent: tokio::sync::Mutex::default(),
+            unreachable_since: tokio::sync::Mutex::default(),
         }
     }
 
-    async fn write(&self, reach: &Reach) -> Result<Option<String>, String> {
-        // Without addresses for pods there are none.
-        let Some(own) = reach.own else { return Ok(None) };
-        let mut silent = self.silent.lock().await;
-        let table = Table::read().await?;
+    async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+        // A node without a pod CIDR needs no routes.
+        let Some(own) = desired.own else { return Ok(None) };
+        let mut unreachable_since = self.unreachable_since.lock().await;
+        let table = RoutingTable::read().await?;
         let mut networks = table.networks();
         networks.retain(|network| network.link != self.device);
-        if let Some(clash) = own_clash(own, self.bridge.as_deref(), &networks) {
+        if let Some(clash) = own_cidr_conflict(own, self.bridge.as_deref(), &networks) {
             return Err(clash);
         }
-        let plan = plan(own, &reach.others, self.ip, &networks);
-        // First, for whoever takes everything away looks for it.
+        let plan = plan(own, &desired.others, self.ip, &networks);
+        // Add the address first: cleanup uses it to detect that this agent has changed anything.
         table.address(&self.label, Some(own.gateway()), self.bridge.as_deref()).await?;
         nft::apply(&self.rules(&plan)).await?;
-        let device = self.tunnel(&table, &plan).await?;
-        let way = |(range, (_, via)): (&Range, &(String, Ipv4Addr))| Way {
+        let device = self.ensure_tunnel(&table, &plan).await?;
+        let pod_route = |(range, (_, via)): (&Cidr, &(String, Ipv4Addr))| PodRoute {
             range: *range,
             via: *via,
             device,
             source: own.gateway(),
         };
-        let ways = plan.ways.iter().map(way);
-        let ways: BTreeSet<Way> = ways.filter(|_| self.means != Means::None).collect();
-        table.write(self.agent, &ways).await?;
-        if self.means == Means::Vxlan && ways.is_empty() {
-            self.close(&table).await?;
+        let routes = plan.routes.iter().map(pod_route);
+        let routes: BTreeSet<PodRoute> = routes.filter(|_| self.mode != RoutingMode::None).collect();
+        table.write(self.agent, &routes).await?;
+        if self.mode == RoutingMode::Vxlan && routes.is_empty() {
+            self.remove_unused_tunnel(&table).await?;
         }
-        let mut remarks = plan.refused.clone();
-        remarks.extend(self.deaf(&plan, &mut silent).await?);
-        Ok(Some(remarks.join("; ")).filter(|text| !text.is_empty()))
+        let mut warnings = plan.warnings.clone();
+        warnings.extend(self.check_peers(&plan, &mut unreachable_since).await?);
+        Ok(Some(warnings.join("; ")).filter(|text| !text.is_empty()))
     }
 
-    /// The tunnel with all machines on it, if there are any.
-    async fn tunnel(&self, table: &Table, plan: &Plan) -> Result<Option<u32>, String> {
-        if self.means != Means::Vxlan || plan.ways.is_empty() {
+    /// Sets up the tunnel and its peers, if there are any, and returns its link index.
+    async fn ensure_tunnel(&self, table: &RoutingTable, plan: &RoutePlan) -> Result<Option<u32>, String> {
+        if self.mode != RoutingMode::Vxlan || plan.routes.is_empty() {
             return Ok(None);
         }
         let local = self
             .ip
-            .ok_or("this machine has no IPv4 address towards the members, which the tunnel to other machines needs")?;
+            .ok_or("the VXLAN tunnel needs an IPv4 node address, but this node does not reach the members over IPv4")?;
         let mtu = table.mtu(local).unwrap_or(MTU) - OVERHEAD;
         let device = Device { name: self.device.clone(), vni: self.vni, local, mtu }.ensure().await?;
-        let mut machines = table.others(self.agent, device);
-        machines.extend(plan.ways.values().map(|(_, address)| *address));
-        vxlan::machines(device, &machines).await?;
+        let mut machines = table.gateways_of_others(self.agent, device);
+        machines.extend(plan.routes.values().map(|(_, address)| *address));
+        vxlan::set_peers(device, &machines).await?;
         Ok(Some(device))
     }
 
-    /// Takes the tunnel away if no other agent needs it.
-    async fn close(&self, table: &Table) -> Result<(), String> {
+    /// Removes the tunnel if no other agent uses it.
+    async fn remove_unused_tunnel(&self, table: &RoutingTable) -> Result<(), String> {
         match table.device(&self.device) {
-            Some(device) if table.others(self.agent, device).is_empty() => links::remove(&self.device).await,
+            Some(device) if table.gateways_of_others(self.agent, device).is_empty() => {
+                links::remove(&self.device).await
+            }
             _ => Ok(()),
         }
     }
 
-    /// The whole table: what leaves the pods' network gets this machine's address, and the tunnel hears nobody but known machines.
-    fn rules(&self, plan: &Plan) -> String {
+    /// The nftables table: masquerades traffic that leaves the pod network, and drops VXLAN packets from unknown hosts.
+    fn rules(&self, plan: &RoutePlan) -> String {
         let (Self { table, vni, .. }, own) = (self, plan.own);
-        let pods: Vec<String> = plan.pods.iter().map(Range::to_string).collect();
+        let pods: Vec<String> = plan.pods.iter().map(Cidr::to_string).collect();
         let mut text = format!(
             "add table ip {table}\ndelete table ip {table}\nadd table ip {table}\n\
              add set ip {table} pods {{ type ipv4_addr; flags interval; elements = {{ {} }}; }}\n\
@@ -156,8 +158,8 @@ impl KernelRoutes {
              add rule ip {table} post ip saddr {own} ip daddr != @pods masquerade\n",
             pods.join(", ")
         );
-        let machines: BTreeSet<String> = plan.ways.values().map(|(_, address)| address.to_string()).collect();
-        if self.means == Means::Vxlan && !machines.is_empty() {
+        let machines: BTreeSet<String> = plan.routes.values().map(|(_, address)| address.to_string()).collect();
+        if self.mode == RoutingMode::Vxlan && !machines.is_empty() {
             let machines = machines.into_iter().collect::<Vec<_>>().join(", ");
             let _ = write!(
                 text,
@@ -169,73 +171,78 @@ impl KernelRoutes {
         text
     }
 
-    /// What is wrong with the ways to a few peers. A machine that does not answer at all may be off: that is no finding.
-    async fn deaf(&self, plan: &Plan, silent: &mut BTreeMap<String, rt::Instant>) -> Result<Vec<String>, String> {
-        silent.retain(|node, _| plan.ways.values().any(|(known, _)| known == node));
-        let all: Vec<(&Range, &(String, Ipv4Addr))> = plan.ways.iter().collect();
+    /// Pings some peers, and returns a warning for each whose host responds while its pod gateway does not. A host that
+    /// does not respond may just be down.
+    async fn check_peers(
+        &self,
+        plan: &RoutePlan,
+        unreachable_since: &mut BTreeMap<String, rt::Instant>,
+    ) -> Result<Vec<String>, String> {
+        unreachable_since.retain(|node, _| plan.routes.values().any(|(known, _)| known == node));
+        let all: Vec<(&Cidr, &(String, Ipv4Addr))> = plan.routes.iter().collect();
         let start = usize::try_from(rt::random()).unwrap_or_default() % all.len().max(1);
-        let some = all.iter().cycle().skip(start).take(PEERS_ASKED.min(all.len()));
-        let asked = some.chain(all.iter().filter(|(_, (node, _))| silent.contains_key(node)));
-        let asked: BTreeMap<&str, (Ipv4Addr, Ipv4Addr)> =
-            asked.map(|(range, (node, address))| (node.as_str(), (range.gateway(), *address))).collect();
-        let heard = peers::answering(&asked.values().flat_map(|(pod, machine)| [*pod, *machine]).collect()).await?;
-        let mut findings = Vec::new();
-        for (node, (pod, machine)) in asked {
-            if heard.contains(&pod) || !heard.contains(&machine) {
-                silent.remove(node);
+        let some = all.iter().cycle().skip(start).take(PEERS_SAMPLED.min(all.len()));
+        let probed = some.chain(all.iter().filter(|(_, (node, _))| unreachable_since.contains_key(node)));
+        let probed: BTreeMap<&str, (Ipv4Addr, Ipv4Addr)> =
+            probed.map(|(range, (node, address))| (node.as_str(), (range.gateway(), *address))).collect();
+        let replied = ping::reachable(&probed.values().flat_map(|(pod, machine)| [*pod, *machine]).collect()).await?;
+        let mut warnings = Vec::new();
+        for (node, (pod, machine)) in probed {
+            if replied.contains(&pod) || !replied.contains(&machine) {
+                unreachable_since.remove(node);
                 continue;
             }
-            // At first it may only not be ready for us yet.
-            let since = *silent.entry(node.to_owned()).or_insert_with(rt::now);
+            // The peer may not have its route to this node yet.
+            let since = *unreachable_since.entry(node.to_owned()).or_insert_with(rt::now);
             if rt::now().since(since) >= Duration::from_millis(ROUTES_SILENT) {
-                findings.push(self.finding(node, machine));
+                warnings.push(self.unreachable_message(node, machine));
             }
         }
-        Ok(findings)
+        Ok(warnings)
     }
 
-    fn finding(&self, node: &str, machine: Ipv4Addr) -> String {
-        let remedy = match self.means {
-            Means::Vxlan => format!("open port {PORT}/udp between the machines, in both directions"),
-            Means::Direct => {
-                "the network between drops packets of pods; let them pass, or choose --pod-routes vxlan".into()
+    fn unreachable_message(&self, node: &str, machine: Ipv4Addr) -> String {
+        let remedy = match self.mode {
+            RoutingMode::Vxlan => format!("open port {PORT}/udp between the machines, in both directions"),
+            RoutingMode::Direct => {
+                "the network between the nodes drops pod traffic; allow it, or choose --pod-routes vxlan".into()
             }
-            Means::None => "see that the provider's routes lead to that machine".into(),
+            RoutingMode::None => "check that the provider routes the podCIDR to that node".into(),
         };
         format!("the pods of node {node} ({machine}) cannot be reached: {remedy}")
     }
 
     async fn clear(&self) -> Result<(), String> {
-        let _one = self.silent.lock().await;
-        let table = Table::read().await?;
+        let _lock = self.unreachable_since.lock().await;
+        let table = RoutingTable::read().await?;
         if !table.labelled(&self.label) {
             return Ok(());
         }
         table.write(self.agent, &BTreeSet::new()).await?;
-        self.close(&table).await?;
+        self.remove_unused_tunnel(&table).await?;
         nft::apply(&format!("add table ip {0}\ndelete table ip {0}\n", self.table)).await?;
         table.address(&self.label, None, None).await
     }
 }
 
 impl Routes for KernelRoutes {
-    fn apply<'a>(&'a self, reach: &'a Reach) -> Doing<'a, Result<Option<String>, String>> {
-        Box::pin(self.write(reach))
+    fn apply<'a>(&'a self, desired: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>> {
+        Box::pin(self.write(desired))
     }
 
-    fn remove(&self) -> Doing<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
         Box::pin(self.clear())
     }
 }
 
-/// The largest packet that pods may send, so that it fits into the tunnel; `None`: whatever is usual.
-pub async fn mtu(ip: &str, means: Means) -> Option<u32> {
+/// The pods' MTU, allowing for the tunnel's overhead; `None` for the default.
+pub async fn mtu(ip: &str, mode: RoutingMode) -> Option<u32> {
     let ip: Ipv4Addr = ip.parse().ok().filter(|ip: &Ipv4Addr| !ip.is_loopback())?;
-    let whole = Table::read().await.ok()?.mtu(ip)?;
-    Some(if means == Means::Vxlan { whole - OVERHEAD } else { whole })
+    let whole = RoutingTable::read().await.ok()?.mtu(ip)?;
+    Some(if mode == RoutingMode::Vxlan { whole - OVERHEAD } else { whole })
 }
 
-fn digits(text: &str) -> u32 {
+fn short_hash(text: &str) -> u32 {
     let digest = crate::image::digest_of(text.as_bytes());
     u32::from_str_radix(&digest["sha256:".len()..][..8], 16).unwrap_or_default()
 }

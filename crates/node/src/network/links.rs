@@ -1,5 +1,5 @@
-//! Bridge, links, addresses and routes by rtnetlink. It decides nothing: names and addresses are handed in.
-use super::address::Range;
+//! Creates the bridge and the pods' veth pairs, addresses and routes with rtnetlink.
+use super::address::Cidr;
 use super::netns;
 use futures::TryStreamExt as _;
 use rtnetlink::{Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder};
@@ -8,13 +8,14 @@ use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
 pub(super) fn open() -> Result<Handle, String> {
-    let (connection, handle, _) = rtnetlink::new_connection().map_err(|why| format!("opening netlink: {why}"))?;
+    let (connection, handle, _) =
+        rtnetlink::new_connection().map_err(|error| format!("cannot open netlink: {error}"))?;
     rt::spawn("netlink", connection);
     Ok(handle)
 }
 
-pub(super) fn words(doing: &str) -> impl Fn(rtnetlink::Error) -> String + '_ {
-    move |why| format!("{doing}: {why}")
+pub(super) fn context(message: &str) -> impl Fn(rtnetlink::Error) -> String + '_ {
+    move |error| format!("{message}: {error}")
 }
 
 pub(super) async fn index(handle: &Handle, name: &str) -> Option<u32> {
@@ -22,17 +23,22 @@ pub(super) async fn index(handle: &Handle, name: &str) -> Option<u32> {
     found.try_next().await.ok().flatten().map(|link| link.header.index)
 }
 
-async fn needed(handle: &Handle, name: &str) -> Result<u32, String> {
-    index(handle, name).await.ok_or_else(|| format!("the link {name} is not there"))
+async fn require_index(handle: &Handle, name: &str) -> Result<u32, String> {
+    index(handle, name).await.ok_or_else(|| format!("network interface {name} not found"))
 }
 
-/// Makes the bridge with the range's gateway as its address, if it is not so already.
-pub(super) async fn bridge(name: &str, range: Range) -> Result<(), String> {
+/// Creates the bridge and assigns the gateway address. Idempotent.
+pub(super) async fn bridge(name: &str, range: Cidr) -> Result<(), String> {
     let handle = open()?;
     if index(&handle, name).await.is_none() {
-        handle.link().add(LinkBridge::new(name).build()).execute().await.map_err(words("making the bridge"))?;
+        handle
+            .link()
+            .add(LinkBridge::new(name).build())
+            .execute()
+            .await
+            .map_err(context("cannot create the bridge"))?;
     }
-    let index = needed(&handle, name).await?;
+    let index = require_index(&handle, name).await?;
     let gateway = IpAddr::V4(range.gateway());
     handle
         .address()
@@ -40,88 +46,110 @@ pub(super) async fn bridge(name: &str, range: Range) -> Result<(), String> {
         .replace()
         .execute()
         .await
-        .map_err(words("giving the bridge its address"))?;
-    // Without an address of its own it has the lowest of its ports': when that pod ends, the others send to nobody for most of a minute.
+        .map_err(context("cannot assign the bridge's address"))?;
+    // Set a fixed MAC address. By default a bridge uses the lowest one of its ports, and when that pod is removed, the
+    // ARP entries of the others are stale for most of a minute.
     let [a, b, c, d] = range.gateway().octets();
     handle
         .link()
         .set(LinkUnspec::new_with_index(index).address(vec![0x02, 0x52, a, b, c, d]).up().build())
         .execute()
         .await
-        .map_err(words("raising the bridge"))
+        .map_err(context("cannot bring up the bridge"))
 }
 
-/// What a pod's end of its link gets.
+/// The settings of a pod's interface.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pod {
+pub(super) struct PodInterface {
     pub(super) ip: Ipv4Addr,
-    pub(super) range: Range,
-    /// The largest packet, if it is not the usual one.
+    pub(super) range: Cidr,
+    /// `None` for the default.
     pub(super) mtu: Option<u32>,
 }
 
-/// Makes the pod's link: one end on the bridge, the other in the namespace as `eth0` with address and default route.
-pub(super) async fn join(bridge: &str, host: &str, inside: &str, netns: &Path, pod: Pod) -> Result<(), String> {
+/// Creates the pod's veth pair: one end on the bridge, the other in the namespace as `eth0` with address and default
+/// route.
+pub(super) async fn join(
+    bridge: &str,
+    host: &str,
+    inside: &str,
+    netns: &Path,
+    pod: PodInterface,
+) -> Result<(), String> {
     let handle = open()?;
     if let Some(old) = index(&handle, host).await {
-        handle.link().del(old).execute().await.map_err(words("removing an old link"))?;
+        handle.link().del(old).execute().await.map_err(context("cannot remove a stale veth pair"))?;
     }
-    handle.link().add(LinkVeth::new(host, inside).build()).execute().await.map_err(words("making the pod's link"))?;
-    let (bridge, outer, inner) =
-        (needed(&handle, bridge).await?, needed(&handle, host).await?, needed(&handle, inside).await?);
-    let file = std::fs::File::open(netns).map_err(|why| format!("opening the pod's network namespace: {why}"))?;
+    handle
+        .link()
+        .add(LinkVeth::new(host, inside).build())
+        .execute()
+        .await
+        .map_err(context("cannot create the pod's veth pair"))?;
+    let (bridge, outer, inner) = (
+        require_index(&handle, bridge).await?,
+        require_index(&handle, host).await?,
+        require_index(&handle, inside).await?,
+    );
+    let file =
+        std::fs::File::open(netns).map_err(|error| format!("cannot open the pod's network namespace: {error}"))?;
     handle
         .link()
         .set(LinkUnspec::new_with_index(inner).setns_by_fd(file.as_raw_fd()).build())
         .execute()
         .await
-        .map_err(words("moving the link into the pod"))?;
+        .map_err(context("cannot move the veth into the pod's network namespace"))?;
     handle
         .link()
-        .set(sized(LinkUnspec::new_with_index(outer), pod.mtu).controller(bridge).up().build())
+        .set(with_mtu(LinkUnspec::new_with_index(outer), pod.mtu).controller(bridge).up().build())
         .execute()
         .await
-        .map_err(words("joining the bridge"))?;
-    // So that a pod reaches itself through a service.
+        .map_err(context("cannot attach the veth to the bridge"))?;
+    // Lets a pod reach itself through a Service.
     let hairpin = LinkBridgePort::new(outer).hairpin(true).build();
-    handle.link().set_port(hairpin).execute().await.map_err(words("letting the pod reach itself"))?;
+    handle.link().set_port(hairpin).execute().await.map_err(context("cannot enable hairpin mode"))?;
     let name = inside.to_owned();
     netns::inside(Some(netns), move || async move { configure(&name, pod).await }).await
 }
 
-fn sized(link: LinkMessageBuilder<LinkUnspec>, mtu: Option<u32>) -> LinkMessageBuilder<LinkUnspec> {
+fn with_mtu(link: LinkMessageBuilder<LinkUnspec>, mtu: Option<u32>) -> LinkMessageBuilder<LinkUnspec> {
     match mtu {
         Some(mtu) => link.mtu(mtu),
         None => link,
     }
 }
 
-async fn configure(name: &str, Pod { ip, range, mtu }: Pod) -> Result<(), String> {
+async fn configure(name: &str, PodInterface { ip, range, mtu }: PodInterface) -> Result<(), String> {
     let handle = open()?;
-    let lo = needed(&handle, "lo").await?;
-    handle.link().set(LinkUnspec::new_with_index(lo).up().build()).execute().await.map_err(words("raising lo"))?;
-    let index = needed(&handle, name).await?;
+    let lo = require_index(&handle, "lo").await?;
     handle
         .link()
-        .set(sized(LinkUnspec::new_with_index(index), mtu).name("eth0").up().build())
+        .set(LinkUnspec::new_with_index(lo).up().build())
         .execute()
         .await
-        .map_err(words("naming eth0"))?;
+        .map_err(context("cannot bring up the pod's loopback interface"))?;
+    let index = require_index(&handle, name).await?;
+    handle
+        .link()
+        .set(with_mtu(LinkUnspec::new_with_index(index), mtu).name("eth0").up().build())
+        .execute()
+        .await
+        .map_err(context("cannot set up the pod's eth0"))?;
     handle
         .address()
         .add(index, IpAddr::V4(ip), range.length)
         .execute()
         .await
-        .map_err(words("giving the pod its address"))?;
+        .map_err(context("cannot assign the pod's address"))?;
     let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(range.gateway()).build();
-    handle.route().add(route).execute().await.map_err(words("giving the pod its route"))
+    handle.route().add(route).execute().await.map_err(context("cannot add the pod's default route"))
 }
 
-/// Takes a link away; none is fine.
+/// Removes a link if it exists.
 pub(super) async fn remove(name: &str) -> Result<(), String> {
     let handle = open()?;
     match index(&handle, name).await {
-        Some(index) => handle.link().del(index).execute().await.map_err(words("removing a link")),
+        Some(index) => handle.link().del(index).execute().await.map_err(context("cannot remove a network interface")),
         None => Ok(()),
     }
 }

@@ -1,34 +1,35 @@
-//! Network namespaces as files: made by a thread of their own, kept by a bind mount, entered by nobody else. Linux only.
+//! Linux network namespaces, persisted by a bind mount. Only dedicated threads create and enter them.
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use std::path::Path;
 
-/// Makes a namespace and keeps it at `path`. One that is there already is kept.
+/// Creates a namespace at `path` unless one exists there.
 pub(super) async fn make(path: &Path) -> Result<(), String> {
-    if nsfs(path) {
+    if is_namespace(path) {
         return Ok(());
     }
-    let place = path.to_owned();
+    let mount_point = path.to_owned();
     inside(None, move || async move {
-        let words = |why: std::io::Error| format!("keeping the pod's network namespace: {why}");
-        std::fs::File::create(&place).map_err(words)?;
+        let failed = |error: std::io::Error| format!("cannot mount the pod's network namespace: {error}");
+        std::fs::File::create(&mount_point).map_err(failed)?;
         let ours = Path::new("/proc/thread-self/ns/net");
-        mount(Some(ours), &place, None::<&str>, MsFlags::MS_BIND, None::<&str>).map_err(|why| words(why.into()))
+        mount(Some(ours), &mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+            .map_err(|error| failed(error.into()))
     })
     .await
 }
 
-/// Lets go of the namespace; it falls when nobody is in it any more.
+/// Unmounts the namespace. The kernel frees it when its last process exits.
 pub(super) fn remove(path: &Path) {
     let _ = umount2(path, MntFlags::MNT_DETACH);
     let _ = std::fs::remove_file(path);
 }
 
-fn nsfs(path: &Path) -> bool {
+fn is_namespace(path: &Path) -> bool {
     nix::sys::statfs::statfs(path).is_ok_and(|fs| fs.filesystem_type() == nix::sys::statfs::NSFS_MAGIC)
 }
 
-/// Runs `body` on a thread inside a new namespace, or in the one at `path`. A thread that has been elsewhere is never used again.
+/// Runs `body` on a new thread in the namespace at `path`, or in a new namespace. The thread is never reused.
 pub(super) async fn inside<T, F, R>(path: Option<&Path>, body: F) -> Result<T, String>
 where
     T: Send + 'static,
@@ -38,16 +39,18 @@ where
     let file = path
         .map(std::fs::File::open)
         .transpose()
-        .map_err(|why| format!("opening the pod's network namespace: {why}"))?;
+        .map_err(|error| format!("cannot open the pod's network namespace: {error}"))?;
     let (send, receive) = tokio::sync::oneshot::channel();
     let work = move || {
         let moved = match &file {
             Some(file) => setns(file, CloneFlags::CLONE_NEWNET),
             None => unshare(CloneFlags::CLONE_NEWNET),
         };
-        let done = moved.map_err(|why| format!("entering the pod's network namespace: {why}")).and_then(|()| {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|why| why.to_string())?;
+        let done = moved.map_err(|error| format!("cannot enter the pod's network namespace: {error}")).and_then(|()| {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .map_err(|error| error.to_string())?;
             runtime.block_on(body())
         });
         let _ = send.send(done);

@@ -1,6 +1,6 @@
-//! The tunnel to other machines: one VXLAN device for all agents of one cluster on a machine. Nothing is learnt or asked for on it: where a
-//! machine is follows from its address, and each has a permanent entry. It decides nothing.
-use super::links::{index, open, words};
+//! The VXLAN tunnel: one device for all agents of a cluster on a host. It needs neither learning nor ARP: each peer has
+//! permanent FDB and neighbor entries, with a MAC address derived from its IP address.
+use super::links::{context, index, open};
 use futures::TryStreamExt as _;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::link::{InfoData, InfoVxlan, LinkAttribute, LinkInfo, LinkMessage};
@@ -11,49 +11,51 @@ use rtnetlink::{Handle, LinkVxlan};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Where flannel has it too.
+/// The same port as flannel uses.
 pub(super) const PORT: u16 = 8472;
-/// What the tunnel adds to a packet: Ethernet, IP, UDP and VXLAN.
+/// Bytes of encapsulation: Ethernet, IP, UDP and VXLAN headers.
 pub(super) const OVERHEAD: u32 = 50;
 
-/// The device as it is to be.
+/// The desired settings of the device.
 #[derive(Clone, Debug)]
 pub(super) struct Device {
     pub(super) name: String,
-    /// The cluster's number on the wire.
+    /// The cluster's VXLAN network identifier.
     pub(super) vni: u32,
     pub(super) local: Ipv4Addr,
     pub(super) mtu: u32,
 }
 
-/// The hardware address of the machine with this one: nobody needs to be told of it.
-fn hardware(ip: Ipv4Addr) -> Vec<u8> {
+/// Derives a MAC address from the IP address, so that nodes need not exchange it.
+fn mac_address(ip: Ipv4Addr) -> Vec<u8> {
     [&[0x02, b'r'], &ip.octets()[..]].concat()
 }
 
 impl Device {
-    /// Makes it if it is not there as it is to be; its index.
+    /// Creates the device, or replaces it if its settings differ. Returns its link index.
     pub(super) async fn ensure(&self) -> Result<u32, String> {
         let handle = open()?;
         let found = handle.link().get().match_name(self.name.clone()).execute().try_next().await.ok().flatten();
         if let Some(link) = found {
-            if self.is(&link) {
+            if self.matches(&link) {
                 return Ok(link.header.index);
             }
-            let gone = handle.link().del(link.header.index).execute().await;
-            gone.map_err(words("removing a tunnel that is not as it must be"))?;
+            let deleted = handle.link().del(link.header.index).execute().await;
+            deleted.map_err(context("cannot remove an outdated VXLAN device"))?;
         }
         let device = LinkVxlan::new(&self.name, self.vni).port(PORT).local(self.local).learning(false);
-        let device = device.address(hardware(self.local)).mtu(self.mtu).up().build();
-        handle.link().add(device).execute().await.map_err(|why| {
+        let device = device.address(mac_address(self.local)).mtu(self.mtu).up().build();
+        handle.link().add(device).execute().await.map_err(|error| {
             format!(
-                "making the tunnel (VXLAN, UDP port {PORT}): {why}; if this kernel has none, choose --pod-routes direct"
+                "cannot create the VXLAN device (UDP port {PORT}): {error}; if this kernel lacks VXLAN, choose --pod-routes direct"
             )
         })?;
-        index(&handle, &self.name).await.ok_or_else(|| "the tunnel is gone".to_owned())
+        index(&handle, &self.name)
+            .await
+            .ok_or_else(|| "the VXLAN device was deleted right after its creation".to_owned())
     }
 
-    fn is(&self, link: &LinkMessage) -> bool {
+    fn matches(&self, link: &LinkMessage) -> bool {
         let mut data = Vec::new();
         let (mut address, mut mtu) = (Vec::new(), 0);
         for attribute in &link.attributes {
@@ -71,33 +73,33 @@ impl Device {
             }
         }
         let wanted = [InfoVxlan::Id(self.vni), InfoVxlan::Local(self.local), InfoVxlan::Port(PORT)];
-        address == hardware(self.local) && mtu == self.mtu && wanted.iter().all(|one| data.contains(one))
+        address == mac_address(self.local) && mtu == self.mtu && wanted.iter().all(|one| data.contains(one))
     }
 }
 
-/// Makes these machines known on the device. Those that are known and not among them are forgotten.
-pub(super) async fn machines(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Result<(), String> {
+/// Replaces the device's permanent FDB and neighbor entries.
+pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Result<(), String> {
     let handle = open()?;
     for family in [AddressFamily::Bridge, AddressFamily::Inet] {
         let mut known = BTreeSet::new();
         for entry in entries(&handle, device, family).await? {
-            match machine(&entry) {
+            match peer_of(&entry) {
                 Some(ip) if wanted.contains(&ip) => _ = known.insert(ip),
                 _ if entry.header.state != NeighbourState::Permanent => {}
                 _ => {
-                    let gone = handle.neighbours().del(entry).execute().await;
-                    gone.map_err(words("forgetting a machine on the tunnel"))?;
+                    let deleted = handle.neighbours().del(entry).execute().await;
+                    deleted.map_err(context("cannot remove a VXLAN peer"))?;
                 }
             }
         }
         for ip in wanted.difference(&known) {
             let request = if family == AddressFamily::Bridge {
-                let entry = handle.neighbours().add_bridge(device, &hardware(*ip));
+                let entry = handle.neighbours().add_bridge(device, &mac_address(*ip));
                 entry.destination(IpAddr::V4(*ip)).flags(NeighbourFlags::Own)
             } else {
-                handle.neighbours().add(device, IpAddr::V4(*ip)).link_layer_address(&hardware(*ip))
+                handle.neighbours().add(device, IpAddr::V4(*ip)).link_layer_address(&mac_address(*ip))
             };
-            request.replace().execute().await.map_err(words("making a machine known on the tunnel"))?;
+            request.replace().execute().await.map_err(context("cannot add a VXLAN peer"))?;
         }
     }
     Ok(())
@@ -105,12 +107,12 @@ pub(super) async fn machines(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Result
 
 async fn entries(handle: &Handle, device: u32, family: AddressFamily) -> Result<Vec<NeighbourMessage>, String> {
     let all = handle.neighbours().get().set_address_family(family).execute();
-    let all: Vec<NeighbourMessage> = all.try_collect().await.map_err(words("reading the machines on the tunnel"))?;
+    let all: Vec<NeighbourMessage> = all.try_collect().await.map_err(context("cannot list the VXLAN peers"))?;
     Ok(all.into_iter().filter(|entry| entry.header.ifindex == device).collect())
 }
 
-/// Of which machine an entry speaks; `None` if it is not one of ours.
-fn machine(entry: &NeighbourMessage) -> Option<Ipv4Addr> {
+/// The peer of an entry; `None` if Rutter did not write the entry.
+fn peer_of(entry: &NeighbourMessage) -> Option<Ipv4Addr> {
     let (mut address, mut hardware_address) = (None, None);
     for attribute in &entry.attributes {
         match attribute {
@@ -122,5 +124,5 @@ fn machine(entry: &NeighbourMessage) -> Option<Ipv4Addr> {
             _ => {}
         }
     }
-    address.filter(|ip| hardware_address == Some(&hardware(*ip)))
+    address.filter(|ip| hardware_address == Some(&mac_address(*ip)))
 }

@@ -11,13 +11,13 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-/// All cgroups of containers stand below this one.
+/// The parent of all container cgroups.
 pub(super) const ROOT: &str = "rutter";
-/// Where the machine mounts its cgroups, and a container sees its own.
+/// The cgroup mount point on the host and in containers.
 pub(crate) const CGROUPS: &str = "/sys/fs/cgroup";
 /// On v1, beside the bundle: a directory for each hierarchy, on which the container's own cgroup of that hierarchy is mounted.
 const VIEW: &str = "cgroup";
-/// The most that cgroup v1 takes.
+/// The maximum of cgroup v1.
 const CPU_SHARES_MAX: u64 = 262_144;
 /// Controllers of v1 for which libcontainer makes a cgroup.
 const V1: [&str; 12] = [
@@ -48,38 +48,38 @@ pub(crate) fn dirs(path: &str) -> Vec<PathBuf> {
     hierarchies.chain([root.to_owned()]).map(|hierarchy| hierarchy.join(relative)).filter(|dir| dir.is_dir()).collect()
 }
 
-/// Where a pod's cgroup stands in every hierarchy, if it names one.
+/// The path of a pod's cgroup in each hierarchy; `None` if `cgroup` is empty.
 pub(crate) fn of_pod(cgroup: &str) -> Option<String> {
     (!cgroup.is_empty()).then(|| format!("/{ROOT}/{cgroup}"))
 }
 
-/// Gives the pod's cgroup its limits, and as many CPU shares as its containers have together: without them a pod that asks for nothing
-/// gets as much of a busy machine as one that asks for several cores.
+/// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers; otherwise all pods would get
+/// equal CPU time on a busy host, whatever they request.
 pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
     let there = containers.iter().filter(|container| container.end.is_none()).filter_map(|container| container.limits);
     let together: u64 = there.map(|limits| limits.cpu_shares).sum();
     let shares = if pod.limits.cpu_shares == 0 { together } else { pod.limits.cpu_shares };
     let limits = Limits { cpu_shares: shares.min(CPU_SHARES_MAX), ..pod.limits };
     let dirs = of_pod(&pod.cgroup).map(|cgroup| dirs(&cgroup)).unwrap_or_default();
-    if let Err(why) = limit(&dirs, limits) {
-        tracing::warn!(pod = format!("{}/{}", pod.namespace, pod.name), %why, "the pod as a whole is not limited");
+    if let Err(error) = limit(&dirs, limits) {
+        tracing::warn!(pod = format!("{}/{}", pod.namespace, pod.name), %error, "cannot set the limits of the pod's cgroup; only container limits apply");
     }
 }
 
 /// Prepares the machine's cgroups for containers.
 pub(super) fn prepare() {
     if unified()
-        && let Err(why) = controllers::enable(Path::new(CGROUPS))
+        && let Err(error) = controllers::enable(Path::new(CGROUPS))
     {
-        tracing::warn!(%why, "cgroup controllers cannot be enabled: containers that need them for their limits will not start");
+        tracing::warn!(%error, "cannot enable cgroup controllers: containers whose limits need them will not start");
     }
 }
 
-/// The mounts that show `cgroup` to its container. On v1 their mount points are made in `bundle`. Only a privileged container may
-/// write.
+/// The mounts that expose `cgroup` to its container, writable only if it is privileged. On v1 the mount points are
+/// created in `bundle`.
 ///
 /// # Errors
-/// The disk's.
+/// On an I/O error.
 pub(super) fn view(bundle: &Path, cgroup: &str, privileged: bool) -> io::Result<Vec<Value>> {
     let access = if privileged { "rw" } else { "ro" };
     let mount = |target: &Path, kind: &str, source: &Path| json!({"destination": target, "type": kind, "source": source, "options": ["nosuid", "noexec", "nodev", access]});

@@ -1,4 +1,4 @@
-//! The files of one container's log. They go with their container, so that a crash loop cannot fill the disk.
+//! The log files of a container. They are removed with the container, so that a crash loop cannot fill the disk.
 use super::RuntimeError;
 use std::path::{Path, PathBuf};
 
@@ -11,12 +11,12 @@ pub fn rotated(log: &Path) -> PathBuf {
 /// Removes the log at `log` and its rotated file.
 ///
 /// # Errors
-/// `Failed` if a file is there and stays.
+/// `Failed` if an existing file cannot be removed.
 pub fn remove(log: &Path) -> Result<(), RuntimeError> {
     for file in [log.to_owned(), rotated(log)] {
         match std::fs::remove_file(&file) {
-            Err(why) if why.kind() != std::io::ErrorKind::NotFound => {
-                return Err(RuntimeError::Failed(format!("removing the log {}: {why}", file.display())));
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(RuntimeError::Failed(format!("cannot remove the log {}: {error}", file.display())));
             }
             _ => {}
         }

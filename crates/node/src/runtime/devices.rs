@@ -13,16 +13,16 @@ pub(super) fn rules(privileged: bool) -> Value {
 }
 
 /// The machine's device nodes in `dir` and below, which a privileged container gets as they are.
-pub(super) fn of_machine(dir: &Path) -> Vec<Value> {
+pub(super) fn host_devices(dir: &Path) -> Vec<Value> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let (path, name) = (entry.path(), entry.file_name());
-        // A device may be unplugged while we look.
+        // A device may be unplugged during the scan.
         let Ok(meta) = entry.metadata() else { continue };
         let kind = match meta.file_type() {
             _ if OWN.iter().any(|own| name == *own) => continue,
             kind if kind.is_dir() => {
-                found.extend(of_machine(&path));
+                found.extend(host_devices(&path));
                 continue;
             }
             kind if kind.is_char_device() => "c",

@@ -1,20 +1,20 @@
-//! The runtime that is part of the binary: a shim process per pod, state in files. What is particular to an engine stands in
-//! `oci` and `process`. It never holds state that is not also on the disk, so a restarted agent sees what runs.
+//! The built-in runtime: one shim process for each pod. `oci` and `process` have the engine-specific parts. All state
+//! is on disk, so a restarted agent finds the running containers.
 use super::{
-    About, Answer, BoxDuplex, ContainerSpec, ContainerView, Credentials, ExecSpec, ImageInfo, Runtime, RuntimeError,
-    SandboxSpec, SandboxView,
+    BoxDuplex, ContainerSpec, ContainerView, Credentials, ExecSpec, ImageInfo, Runtime, RuntimeError, RuntimeFuture,
+    RuntimeInfo, SandboxSpec, SandboxView,
 };
+use crate::disk_usage;
 use crate::image::registry;
-use crate::image::store::Images;
+use crate::image::store::ImageStore;
 use crate::limits::SHIM_WAIT;
 use crate::network::PodNetwork;
 use crate::pod::resources::Limits;
 use crate::runtime::{cgroup, container_log, oci, process, termination};
 use crate::shim::protocol::{
-    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, LOST_FILE, Reply, Request, Run, SANDBOX_FILE,
-    STATE_FILE, SandboxRecord, StateRecord,
+    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, LOST_FILE, ProcessSpec, SANDBOX_FILE, STATE_FILE,
+    SandboxRecord, ShimReply, ShimRequest, StateRecord,
 };
-use crate::usage;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -29,15 +29,15 @@ pub struct Embedded {
     /// The binary that is executed as `pod-shim`.
     shim: PathBuf,
     engine: Engine,
-    images: Arc<Images>,
+    images: Arc<ImageStore>,
     network: Arc<dyn PodNetwork>,
     changed: UnboundedSender<String>,
     changes: Mutex<Option<UnboundedReceiver<String>>>,
-    lacks: Vec<String>,
+    limitations: Vec<String>,
 }
 
 impl Embedded {
-    /// The runtime with its state below `dir`; follows the shims that already run there.
+    /// Opens the state under `dir` and reconnects to running shims.
     ///
     /// # Errors
     /// If the directory cannot be used.
@@ -45,12 +45,12 @@ impl Embedded {
         dir: &Path,
         shim: &Path,
         engine: Engine,
-        images: Arc<Images>,
+        images: Arc<ImageStore>,
         network: Arc<dyn PodNetwork>,
-        lacks: Vec<String>,
+        limitations: Vec<String>,
     ) -> Result<Self, RuntimeError> {
         let dir = dir.join("sandboxes");
-        std::fs::create_dir_all(&dir).map_err(failed("making the runtime's directory"))?;
+        std::fs::create_dir_all(&dir).map_err(failed("cannot create the runtime's directory"))?;
         if engine == Engine::Oci {
             cgroup::prepare();
         }
@@ -63,15 +63,15 @@ impl Embedded {
             network,
             changed,
             changes: Mutex::new(Some(changes)),
-            lacks,
+            limitations,
         };
         for id in runtime.ids() {
             match runtime.sandbox(&id) {
-                Ok(record) => runtime.follow(&id, &record.spec),
-                // The agent ended while it made this one: nobody will ever stop it.
-                Err(_) if !protocol::alive(&runtime.place(&id)) => {
+                Ok(record) => runtime.watch_shim(&id, &record.spec),
+                // The agent exited while it created this sandbox, and nothing else would clean it up.
+                Err(_) if !protocol::alive(&runtime.sandbox_dir(&id)) => {
                     runtime.network.detach(&id).await;
-                    remove_tree(&runtime.place(&id))?;
+                    remove_tree(&runtime.sandbox_dir(&id))?;
                 }
                 Err(_) => {}
             }
@@ -86,27 +86,27 @@ impl Embedded {
         ids
     }
 
-    fn place(&self, id: &str) -> PathBuf {
+    fn sandbox_dir(&self, id: &str) -> PathBuf {
         self.dir.join(id)
     }
 
     fn sandbox(&self, id: &str) -> Result<SandboxRecord, RuntimeError> {
-        protocol::read_file(&self.place(id).join(SANDBOX_FILE))
-            .map_err(|_| RuntimeError::NotFound(format!("sandbox {id} is not here")))
+        protocol::read_file(&self.sandbox_dir(id).join(SANDBOX_FILE))
+            .map_err(|_| RuntimeError::NotFound(format!("sandbox {id} not found")))
     }
 
     /// A container's sandbox and directory. Container ids begin with their sandbox's.
     fn container(&self, id: &str) -> Result<(String, PathBuf), RuntimeError> {
         let sandbox =
             id.split_once('.').map(|(sandbox, _)| sandbox).filter(|sandbox| !sandbox.is_empty() && !id.contains('/'));
-        let dir = sandbox.map(|sandbox| self.place(sandbox).join(CONTAINERS).join(id)).filter(|dir| dir.is_dir());
+        let dir = sandbox.map(|sandbox| self.sandbox_dir(sandbox).join(CONTAINERS).join(id)).filter(|dir| dir.is_dir());
         match (sandbox, dir) {
             (Some(sandbox), Some(dir)) => Ok((sandbox.to_owned(), dir)),
-            _ => Err(RuntimeError::NotFound(format!("container {id} is not here"))),
+            _ => Err(RuntimeError::NotFound(format!("container {id} not found"))),
         }
     }
 
-    /// Layers whose image was replaced and whose containers are gone. Removing them takes as long as the disk does: nobody waits.
+    /// Removes unused image layers in the background.
     fn remove_unused_layers(&self) {
         let (images, dir, ids) = (self.images.clone(), self.dir.clone(), self.ids());
         rt::blocking("unused-layers", move || {
@@ -117,17 +117,17 @@ impl Embedded {
                 .filter_map(|entry| protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE)).ok());
             match images.remove_unused(&records.flat_map(|record| record.run.lowers).collect()) {
                 Ok(0) => {}
-                Ok(count) => tracing::info!(count, "removed layers and content of images that nobody needs"),
-                Err(why) => {
-                    tracing::warn!(why, "unused layers were not removed; they are looked at after the next pull")
+                Ok(count) => tracing::info!(count, "removed unused image layers and blobs"),
+                Err(error) => {
+                    tracing::warn!(error, "cannot remove unused image layers, will retry after the next pull")
                 }
             }
         });
     }
 
-    async fn launch(&self, id: &str) -> Result<(), RuntimeError> {
-        let dir = self.place(id);
-        let log = std::fs::File::create(dir.join("shim.log")).map_err(failed("making the shim's log"))?;
+    async fn start_shim(&self, id: &str) -> Result<(), RuntimeError> {
+        let dir = self.sandbox_dir(id);
+        let log = std::fs::File::create(dir.join("shim.log")).map_err(failed("cannot create the shim's log"))?;
         let mut command = tokio::process::Command::new(&self.shim);
         command
             .arg("pod-shim")
@@ -137,46 +137,48 @@ impl Embedded {
             .stderr(log)
             .env_clear()
             .current_dir("/");
-        let mut child = command.spawn().map_err(failed("starting the pod's shim"))?;
+        let mut child = command.spawn().map_err(failed("cannot start the pod's shim"))?;
         let mut line = String::new();
-        let out = child.stdout.take().ok_or_else(|| RuntimeError::Failed("the shim has no output".into()))?;
+        let out = child.stdout.take().ok_or_else(|| RuntimeError::Failed("the shim has no stdout pipe".into()))?;
         let read = rt::timeout(Duration::from_millis(SHIM_WAIT), BufReader::new(out).read_line(&mut line)).await;
         if line.trim() != "ready" {
             let _ = child.start_kill();
-            let words = std::fs::read_to_string(dir.join("shim.log")).unwrap_or_default();
-            let late = if read.is_none() { "it did not become ready in time" } else { "it ended" };
-            return Err(RuntimeError::Failed(format!("the pod's shim: {late}: {}", words.trim())));
+            let stderr = std::fs::read_to_string(dir.join("shim.log")).unwrap_or_default();
+            let late = if read.is_none() { "it did not become ready in time" } else { "it exited" };
+            return Err(RuntimeError::Failed(format!("cannot start the pod's shim: {late}: {}", stderr.trim())));
         }
-        // Who waits for the child keeps it from staying a zombie; it lives on if we go.
+        // Reap the child when it exits. It keeps running if the agent exits first.
         rt::spawn("shim-wait", async move { child.wait().await });
         Ok(())
     }
 
-    async fn ask(&self, sandbox: &str, request: &Request) -> Result<UnixStream, RuntimeError> {
-        let dir = self.place(sandbox);
-        let talk = async {
+    async fn call_shim(&self, sandbox: &str, request: &ShimRequest) -> Result<UnixStream, RuntimeError> {
+        let dir = self.sandbox_dir(sandbox);
+        let exchange = async {
             let stream = protocol::connect(&dir)?;
             stream.set_nonblocking(true)?;
             let mut stream = UnixStream::from_std(stream)?;
             let mut line = serde_json::to_vec(request)?;
             line.push(b'\n');
             stream.write_all(&line).await?;
-            let reply: Reply = serde_json::from_slice(&read_line(&mut stream).await?)?;
+            let reply: ShimReply = serde_json::from_slice(&read_line(&mut stream).await?)?;
             Ok::<_, std::io::Error>((stream, reply))
         };
-        match rt::timeout(Duration::from_millis(SHIM_WAIT), talk).await {
-            None => Err(RuntimeError::Failed(format!("the shim of sandbox {sandbox} does not answer"))),
-            Some(Err(why)) => Err(RuntimeError::State(format!("the shim of sandbox {sandbox} is gone: {why}"))),
-            Some(Ok((stream, Reply::Done))) => Ok(stream),
-            Some(Ok((_, Reply::NotFound(why)))) => Err(RuntimeError::NotFound(why)),
-            Some(Ok((_, Reply::State(why)))) => Err(RuntimeError::State(why)),
-            Some(Ok((_, Reply::Failed(why)))) => Err(RuntimeError::Failed(why)),
+        match rt::timeout(Duration::from_millis(SHIM_WAIT), exchange).await {
+            None => Err(RuntimeError::Failed(format!("the shim of sandbox {sandbox} does not respond"))),
+            Some(Err(error)) => {
+                Err(RuntimeError::State(format!("cannot reach the shim of sandbox {sandbox}: {error}")))
+            }
+            Some(Ok((stream, ShimReply::Done))) => Ok(stream),
+            Some(Ok((_, ShimReply::NotFound(error)))) => Err(RuntimeError::NotFound(error)),
+            Some(Ok((_, ShimReply::State(error)))) => Err(RuntimeError::State(error)),
+            Some(Ok((_, ShimReply::Failed(error)))) => Err(RuntimeError::Failed(error)),
         }
     }
 
-    /// Passes on what the shim says has changed, until it is gone; its going is a change too.
-    fn follow(&self, id: &str, spec: &SandboxSpec) {
-        let (dir, uid, changed) = (self.place(id), spec.uid.clone(), self.changed.clone());
+    /// Forwards the shim's events, and sends a last one when the shim exits.
+    fn watch_shim(&self, id: &str, spec: &SandboxSpec) {
+        let (dir, uid, changed) = (self.sandbox_dir(id), spec.uid.clone(), self.changed.clone());
         let (id, cgroup, engine) = (id.to_owned(), spec.cgroup.clone(), self.engine);
         rt::spawn_may_block("shim-events", async move {
             let listen = async {
@@ -192,7 +194,7 @@ impl Embedded {
                 }
             };
             let _ = listen.await;
-            // A process that is killed closes its files one after another: the lock may go last.
+            // A killed process closes its files one by one, so the lock may outlast the socket.
             for _ in 0..SHIM_WAIT / 20 {
                 if !protocol::alive(&dir) {
                     break;
@@ -200,7 +202,7 @@ impl Embedded {
                 rt::sleep(Duration::from_millis(20)).await;
             }
             if !protocol::alive(&dir) {
-                // Its containers have nobody any more who could say how they end.
+                // Kill its containers, because their exit can no longer be recorded.
                 match engine {
                     Engine::Oci => oci::reclaim_sandbox(&cgroup, &id),
                     Engine::Process => process::reclaim(&dir),
@@ -210,10 +212,10 @@ impl Embedded {
         });
     }
 
-    async fn run(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
+    async fn create_sandbox(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
         let id = format!("{}{:08x}", prefix(&spec.uid), rt::random() >> 32);
-        let dir = self.place(&id);
-        std::fs::create_dir_all(dir.join(CONTAINERS)).map_err(failed("making the sandbox's directory"))?;
+        let dir = self.sandbox_dir(&id);
+        std::fs::create_dir_all(dir.join(CONTAINERS)).map_err(failed("cannot create the sandbox's directory"))?;
         let followed = spec.clone();
         let made = async {
             let address = match (self.engine, spec.host_network) {
@@ -233,23 +235,24 @@ impl Embedded {
             if self.engine == Engine::Oci {
                 oci::write_pod_files(&dir, &record).map_err(RuntimeError::Failed)?;
             }
-            protocol::write_file(&dir.join(SANDBOX_FILE), &record).map_err(failed("keeping the sandbox"))?;
-            self.launch(&id).await
+            protocol::write_file(&dir.join(SANDBOX_FILE), &record)
+                .map_err(failed("cannot save the sandbox's record"))?;
+            self.start_shim(&id).await
         };
-        if let Err(why) = made.await {
+        if let Err(error) = made.await {
             self.network.detach(&id).await;
             let _ = std::fs::remove_dir_all(&dir);
-            return Err(why);
+            return Err(error);
         }
-        self.follow(&id, &followed);
+        self.watch_shim(&id, &followed);
         Ok(id)
     }
 
-    async fn end(&self, id: &str) -> Result<(), RuntimeError> {
+    async fn terminate_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
         let Ok(mut record) = self.sandbox(id) else { return Ok(()) };
-        let dir = self.place(id);
+        let dir = self.sandbox_dir(id);
         if protocol::alive(&dir) {
-            let _ = self.ask(id, &Request::End).await;
+            let _ = self.call_shim(id, &ShimRequest::End).await;
             for _ in 0..SHIM_WAIT / 20 {
                 if !protocol::alive(&dir) {
                     break;
@@ -257,12 +260,12 @@ impl Embedded {
                 rt::sleep(Duration::from_millis(20)).await;
             }
             if protocol::alive(&dir) {
-                return Err(RuntimeError::Failed(format!("the shim of sandbox {id} does not end")));
+                return Err(RuntimeError::Failed(format!("timed out waiting for the shim of sandbox {id} to exit")));
             }
         }
         // The pod's cgroup may hold the containers of the sandbox that replaced this one.
         let replaced = self.ids().iter().any(|other| {
-            other != id && other.starts_with(&prefix(&record.spec.uid)) && protocol::alive(&self.place(other))
+            other != id && other.starts_with(&prefix(&record.spec.uid)) && protocol::alive(&self.sandbox_dir(other))
         });
         match self.engine {
             Engine::Oci if replaced => oci::reclaim_sandbox(&record.spec.cgroup, id),
@@ -273,68 +276,73 @@ impl Embedded {
         if !record.stopped {
             record.stopped = true;
             record.ips.clear();
-            protocol::write_file(&dir.join(SANDBOX_FILE), &record).map_err(failed("keeping the sandbox"))?;
+            protocol::write_file(&dir.join(SANDBOX_FILE), &record)
+                .map_err(failed("cannot save the sandbox's record"))?;
         }
         Ok(())
     }
 
-    /// The process namespace of the container whose processes the new one is to see, if it names one.
-    fn processes(&self, sandbox: &str, spec: &ContainerSpec) -> Result<Option<PathBuf>, RuntimeError> {
+    /// The PID namespace of the target container, if one is set.
+    fn target_pid_namespace(&self, sandbox: &str, spec: &ContainerSpec) -> Result<Option<PathBuf>, RuntimeError> {
         let view = if spec.target.is_empty() { None } else { self.view(sandbox) };
         let Some(target) = spec.target_in(&view.unwrap_or_default())?.map(|target| target.id.clone()) else {
             return Ok(None);
         };
         let state = self.container(&target)?.1.join(STATE_FILE);
-        let state: StateRecord = protocol::read_file(&state).map_err(failed("reading the target container's state"))?;
+        let state: StateRecord =
+            protocol::read_file(&state).map_err(failed("cannot read the target container's state"))?;
         Ok(Some(format!("/proc/{}/ns/pid", state.pid).into()))
     }
 
-    async fn make(&self, sandbox: &str, spec: ContainerSpec) -> Result<String, RuntimeError> {
+    async fn create_container(&self, sandbox: &str, spec: ContainerSpec) -> Result<String, RuntimeError> {
         let record = self.sandbox(sandbox)?;
         let _held = self.images.hold().map_err(RuntimeError::Failed)?;
-        let processes = self.processes(sandbox, &spec)?;
+        let processes = self.target_pid_namespace(sandbox, &spec)?;
         let image = registry::find(&self.images, &spec.image)
             .await?
-            .ok_or_else(|| RuntimeError::NotFound(format!("image {} is not here", spec.image)))?;
+            .ok_or_else(|| RuntimeError::NotFound(format!("image {} not found", spec.image)))?;
         let id = format!("{sandbox}.{:016x}", rt::random());
-        let dir = self.place(sandbox).join(CONTAINERS).join(&id);
-        std::fs::create_dir_all(&dir).map_err(failed("making the container's directory"))?;
+        let dir = self.sandbox_dir(sandbox).join(CONTAINERS).join(&id);
+        std::fs::create_dir_all(&dir).map_err(failed("cannot create the container's directory"))?;
         let log = record.spec.log_dir.join(&spec.log_path);
         let made = match self.engine {
             Engine::Oci => oci::resolve(&record, &spec, &image).and_then(|run| {
-                let run = Run { processes, ..run };
+                let run = ProcessSpec { processes, ..run };
                 let container =
                     ContainerRecord { id: id.clone(), spec, image_id: image.id.clone(), created: rt::wall(), log, run };
-                oci::write_bundle(&self.place(sandbox), &dir, &record, &container)?;
+                oci::write_bundle(&self.sandbox_dir(sandbox), &dir, &record, &container)?;
                 Ok(container)
             }),
             Engine::Process => {
                 let (dir, shim, id, created) = (dir.clone(), self.shim.clone(), id.clone(), rt::wall());
-                // The image's files are copied.
+                // Copying the image's files blocks.
                 let made = rt::blocking("container-files", move || {
                     let run = process::resolve(&spec, &image, &dir, &shim)?;
                     Ok(ContainerRecord { id, spec, image_id: image.id, created, log, run })
                 });
-                made.await.unwrap_or_else(|_| Err(RuntimeError::Failed("copying the image's files broke off".into())))
+                made.await.unwrap_or_else(|_| {
+                    Err(RuntimeError::Failed("the task that copies the image's files was aborted".into()))
+                })
             }
         };
         let written = made.and_then(|container| {
-            protocol::write_file(&dir.join(CONTAINER_FILE), &container).map_err(failed("keeping the container"))
+            protocol::write_file(&dir.join(CONTAINER_FILE), &container)
+                .map_err(failed("cannot save the container's record"))
         });
-        if let Err(why) = written {
+        if let Err(error) = written {
             let _ = std::fs::remove_dir_all(&dir);
-            return Err(why);
+            return Err(error);
         }
         Ok(id)
     }
 
-    async fn halt(&self, id: &str, grace: u64) -> Result<(), RuntimeError> {
+    async fn stop_container(&self, id: &str, grace: u64) -> Result<(), RuntimeError> {
         let (sandbox, dir) = self.container(id)?;
-        let record: ContainerRecord =
-            protocol::read_file(&dir.join(CONTAINER_FILE)).map_err(|why| RuntimeError::NotFound(why.to_string()))?;
+        let record: ContainerRecord = protocol::read_file(&dir.join(CONTAINER_FILE))
+            .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
         let ended = || {
             let state: Option<StateRecord> = protocol::read_file(&dir.join(STATE_FILE)).ok();
-            state.is_none_or(|state| state.end.is_some()) || !protocol::alive(&self.place(&sandbox))
+            state.is_none_or(|state| state.end.is_some()) || !protocol::alive(&self.sandbox_dir(&sandbox))
         };
         let soft = if record.run.stop_signal == 0 { nix::libc::SIGTERM } else { record.run.stop_signal };
         let steps = [(soft, grace), (nix::libc::SIGKILL, SHIM_WAIT)];
@@ -345,9 +353,9 @@ impl Embedded {
             if wait == 0 {
                 continue;
             }
-            match self.ask(&sandbox, &Request::Signal { id: id.to_owned(), signal }).await {
+            match self.call_shim(&sandbox, &ShimRequest::Signal { id: id.to_owned(), signal }).await {
                 Ok(_) | Err(RuntimeError::State(_)) => {}
-                Err(why) => return Err(why),
+                Err(error) => return Err(error),
             }
             let until = rt::now().after(Duration::from_millis(wait));
             let mut pause = 5;
@@ -356,16 +364,12 @@ impl Embedded {
                 pause = (pause * 2).min(100);
             }
         }
-        if ended() {
-            Ok(())
-        } else {
-            Err(RuntimeError::Failed(format!("container {id} does not end, even when killed")))
-        }
+        if ended() { Ok(()) } else { Err(RuntimeError::Failed(format!("container {id} did not exit after SIGKILL"))) }
     }
 
     fn view(&self, id: &str) -> Option<SandboxView> {
         let record = self.sandbox(id).ok()?;
-        let dir = self.place(id);
+        let dir = self.sandbox_dir(id);
         let alive = protocol::alive(&dir);
         let entries = std::fs::read_dir(dir.join(CONTAINERS)).into_iter().flatten().flatten();
         let mut containers: Vec<ContainerView> =
@@ -387,36 +391,36 @@ impl Embedded {
         })
     }
 
-    async fn forget(&self, id: &str) -> Result<(), RuntimeError> {
-        self.end(id).await?;
-        remove_tree(&self.place(id))
+    async fn delete_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
+        self.terminate_sandbox(id).await?;
+        remove_tree(&self.sandbox_dir(id))
     }
 
-    fn limit(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
+    fn update_limits(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
         let (sandbox, dir) = self.container(id)?;
         let path = dir.join(CONTAINER_FILE);
         let mut container: ContainerRecord =
-            protocol::read_file(&path).map_err(|why| RuntimeError::NotFound(why.to_string()))?;
+            protocol::read_file(&path).map_err(|error| RuntimeError::NotFound(error.to_string()))?;
         if self.engine == Engine::Oci {
             cgroup::limit(&cgroup::dirs(&oci::cgroup(&self.sandbox(&sandbox)?, id)), limits)?;
         }
         container.spec.set_limits(limits);
-        protocol::write_file(&path, &container).map_err(failed("keeping the container"))?;
+        protocol::write_file(&path, &container).map_err(failed("cannot save the container's record"))?;
         self.limit_pod(&sandbox);
         Ok(())
     }
 
-    /// Its cgroup is there since its first container was started.
+    /// Updates the pod's cgroup, which exists once its first container has started.
     fn limit_pod(&self, sandbox: &str) {
         if let (Engine::Oci, Ok(record), Some(view)) = (self.engine, self.sandbox(sandbox), self.view(sandbox)) {
             cgroup::limit_pod(&record.spec, &view.containers);
         }
     }
 
-    async fn drop_container(&self, id: &str) -> Result<(), RuntimeError> {
+    async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
         let Ok((sandbox, dir)) = self.container(id) else { return Ok(()) };
-        if protocol::alive(&self.place(&sandbox)) {
-            self.ask(&sandbox, &Request::Discard { id: id.to_owned() }).await?;
+        if protocol::alive(&self.sandbox_dir(&sandbox)) {
+            self.call_shim(&sandbox, &ShimRequest::Discard { id: id.to_owned() }).await?;
         }
         if let Ok(record) = protocol::read_file::<ContainerRecord>(&dir.join(CONTAINER_FILE)) {
             container_log::remove(&record.log)?;
@@ -434,10 +438,16 @@ fn view(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
     let state: Option<StateRecord> = protocol::read_file(&dir.join(STATE_FILE)).ok();
     let mut end = state.as_ref().and_then(|state| state.end.clone());
     if let (Some(_), None, false) = (&state, &end, alive) {
-        // Its shim was lost, by a kill or a reboot: nobody knows how it ended.
-        let message = "The container's shim was lost before it could say how the container ended".into();
+        // The shim was killed or the host rebooted, so the exit status is unknown.
+        let message = "The container's shim was lost before it recorded the exit status".into();
         let finished = lost_since(dir);
-        end = Some(super::End { code: 137, signal: 0, reason: "ContainerStatusUnknown".into(), message, finished });
+        end = Some(super::ContainerExit {
+            code: 137,
+            signal: 0,
+            reason: "ContainerStatusUnknown".into(),
+            message,
+            finished,
+        });
     }
     if let Some(end) = end.as_mut().filter(|end| end.message.is_empty()) {
         let log = Some(record.log.as_path()).filter(|_| record.spec.termination_log && end.code != 0);
@@ -454,7 +464,7 @@ fn view(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
         image_id: record.image_id,
         log: record.log,
         resources: record.spec.resources,
-        // A plain process may be refused its user.
+        // The process engine cannot always switch to the requested user.
         user: (engine == Engine::Oci).then(|| super::User {
             uid: record.run.user.into(),
             gid: record.run.group.into(),
@@ -465,10 +475,10 @@ fn view(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
     })
 }
 
-/// When the end of a container that nobody saw was noticed: its directory has a mark since then.
+/// When the loss of the container's shim was first noticed: the time of a marker file.
 fn lost_since(dir: &Path) -> u64 {
     let mark = dir.join(LOST_FILE);
-    // It is there already at every look but the first.
+    // Fails on later calls, which keeps the first time.
     let _ = std::fs::File::create_new(&mark);
     let noticed = std::fs::metadata(mark).and_then(|meta| meta.modified()).ok();
     noticed
@@ -479,16 +489,16 @@ fn lost_since(dir: &Path) -> u64 {
 fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
     match std::fs::remove_dir_all(dir) {
         Ok(()) => Ok(()),
-        Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(why) => Err(RuntimeError::Failed(format!("removing {}: {why}", dir.display()))),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(RuntimeError::Failed(format!("cannot remove {}: {error}", dir.display()))),
     }
 }
 
-fn failed(doing: &'static str) -> impl Fn(std::io::Error) -> RuntimeError {
-    move |why| RuntimeError::Failed(format!("{doing}: {why}"))
+fn failed(message: &'static str) -> impl Fn(std::io::Error) -> RuntimeError {
+    move |error| RuntimeError::Failed(format!("{message}: {error}"))
 }
 
-/// One line, byte by byte: what follows it belongs to the caller.
+/// Reads one line without buffering, because the caller reads the bytes after it.
 async fn read_line(stream: &mut UnixStream) -> std::io::Result<Vec<u8>> {
     let mut line = Vec::new();
     loop {
@@ -501,40 +511,40 @@ async fn read_line(stream: &mut UnixStream) -> std::io::Result<Vec<u8>> {
 }
 
 impl Runtime for Embedded {
-    fn about(&self) -> About {
+    fn info(&self) -> RuntimeInfo {
         let name = match self.engine {
             Engine::Oci => "oci",
             Engine::Process => "process",
         };
-        About {
+        RuntimeInfo {
             name: name.into(),
             version: env!("CARGO_PKG_VERSION").into(),
             scheme: "rutter".into(),
             pod_network: self.engine == Engine::Oci,
             events: true,
-            lacks: self.lacks.clone(),
+            limitations: self.limitations.clone(),
         }
     }
 
-    fn image<'a>(&'a self, name: &'a str) -> Answer<'a, Option<ImageInfo>> {
+    fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
         Box::pin(async move {
             let found = registry::find(&self.images, name).await?;
             Ok(found.map(|image| image.info()))
         })
     }
 
-    fn images(&self) -> Answer<'_, Vec<ImageInfo>> {
+    fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>> {
         Box::pin(async move { self.images.all().map_err(RuntimeError::Failed) })
     }
 
-    fn layers<'a>(&'a self, name: &'a str) -> Answer<'a, Vec<PathBuf>> {
+    fn layers<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Vec<PathBuf>> {
         Box::pin(async move {
             let found = registry::find(&self.images, name).await?;
-            found.map(|image| image.lowers).ok_or_else(|| RuntimeError::NotFound(format!("image {name} is not here")))
+            found.map(|image| image.lowers).ok_or_else(|| RuntimeError::NotFound(format!("image {name} not found")))
         })
     }
 
-    fn pull<'a>(&'a self, name: &'a str, credentials: Option<Credentials>) -> Answer<'a, ImageInfo> {
+    fn pull<'a>(&'a self, name: &'a str, credentials: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(async move {
             let pulled = registry::pull(&self.images, name, credentials).await?;
             self.remove_unused_layers();
@@ -542,46 +552,46 @@ impl Runtime for Embedded {
         })
     }
 
-    fn run_sandbox(&self, spec: SandboxSpec) -> Answer<'_, String> {
-        Box::pin(self.run(spec))
+    fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {
+        Box::pin(self.create_sandbox(spec))
     }
 
-    fn stop_sandbox<'a>(&'a self, id: &'a str) -> Answer<'a, ()> {
-        Box::pin(self.end(id))
+    fn stop_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.terminate_sandbox(id))
     }
 
-    fn remove_sandbox<'a>(&'a self, id: &'a str) -> Answer<'a, ()> {
-        Box::pin(self.forget(id))
+    fn remove_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.delete_sandbox(id))
     }
 
-    fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> Answer<'a, String> {
-        Box::pin(self.make(sandbox, spec))
+    fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String> {
+        Box::pin(self.create_container(sandbox, spec))
     }
 
-    fn start<'a>(&'a self, container: &'a str) -> Answer<'a, ()> {
+    fn start<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             let (sandbox, _) = self.container(container)?;
-            self.ask(&sandbox, &Request::Start { id: container.to_owned() }).await?;
+            self.call_shim(&sandbox, &ShimRequest::Start { id: container.to_owned() }).await?;
             self.limit_pod(&sandbox);
             Ok(())
         })
     }
 
-    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> Answer<'a, ()> {
-        Box::pin(self.halt(container, grace))
+    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.stop_container(container, grace))
     }
 
-    fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> Answer<'a, ()> {
-        Box::pin(async move { self.limit(container, limits) })
+    fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move { self.update_limits(container, limits) })
     }
 
-    fn remove<'a>(&'a self, container: &'a str) -> Answer<'a, ()> {
-        Box::pin(self.drop_container(container))
+    fn remove<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.remove_container(container))
     }
 
-    fn list<'a>(&'a self, uid: Option<&'a str>) -> Answer<'a, Vec<SandboxView>> {
+    fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
         Box::pin(async move {
-            // The pod's uid begins the id, so that one pod is looked at without reading the others.
+            // IDs start with the pod's UID, so other pods' files need not be read.
             let mine = |id: &String| uid.is_none_or(|uid| id.starts_with(&prefix(uid)));
             let all = self.ids().into_iter().filter(mine).filter_map(|id| self.view(&id));
             let mut views: Vec<_> = all.filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect();
@@ -590,45 +600,46 @@ impl Runtime for Embedded {
         })
     }
 
-    fn written<'a>(&'a self, uid: &'a str) -> Answer<'a, BTreeMap<String, u64>> {
+    fn writable_layer_bytes<'a>(&'a self, uid: &'a str) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
         Box::pin(async move {
             let ids = self.ids().into_iter().filter(|id| id.starts_with(&prefix(uid)));
-            let dirs: Vec<PathBuf> = ids.map(|id| self.place(&id).join(CONTAINERS)).collect();
+            let dirs: Vec<PathBuf> = ids.map(|id| self.sandbox_dir(&id).join(CONTAINERS)).collect();
             let sums = rt::blocking("container usage", move || {
                 let mut sums = BTreeMap::new();
                 for dir in dirs.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten() {
-                    // Only an overlay keeps what was written apart from the image.
+                    // Only the OCI engine has a separate writable layer.
                     let Ok(record) = protocol::read_file::<ContainerRecord>(&dir.path().join(CONTAINER_FILE)) else {
                         continue;
                     };
-                    *sums.entry(record.spec.name).or_insert(0) += usage::bytes(&dir.path().join("upper"));
+                    *sums.entry(record.spec.name).or_insert(0) += disk_usage::bytes(&dir.path().join("upper"));
                 }
                 sums
             });
-            sums.await.map_err(|_| RuntimeError::Failed("measuring containers broke off".into()))
+            sums.await
+                .map_err(|_| RuntimeError::Failed("the task that measures container disk usage was aborted".into()))
         })
     }
 
-    fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> Answer<'a, BoxDuplex> {
+    fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
         Box::pin(async move {
             let (sandbox, _) = self.container(container)?;
-            let stream = self.ask(&sandbox, &Request::Exec { id: container.to_owned(), exec: spec }).await?;
+            let stream = self.call_shim(&sandbox, &ShimRequest::Exec { id: container.to_owned(), exec: spec }).await?;
             Ok(Box::new(stream) as BoxDuplex)
         })
     }
 
-    fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> Answer<'a, BoxDuplex> {
+    fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex> {
         Box::pin(async move {
             let (sandbox, _) = self.container(container)?;
-            let stream = self.ask(&sandbox, &Request::Attach { id: container.to_owned(), stdin }).await?;
+            let stream = self.call_shim(&sandbox, &ShimRequest::Attach { id: container.to_owned(), stdin }).await?;
             Ok(Box::new(stream) as BoxDuplex)
         })
     }
 
-    fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> Answer<'a, BoxDuplex> {
+    fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> RuntimeFuture<'a, BoxDuplex> {
         Box::pin(async move {
             self.sandbox(sandbox)?;
-            let stream = self.ask(sandbox, &Request::Forward { port }).await?;
+            let stream = self.call_shim(sandbox, &ShimRequest::Forward { port }).await?;
             Ok(Box::new(stream) as BoxDuplex)
         })
     }

@@ -7,7 +7,7 @@ use tokio::io::AsyncReadExt as _;
 const OUTPUT_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Collected {
+pub struct ExecOutput {
     pub code: i32,
     pub stdout: Vec<u8>,
     pub stderr: Vec<u8>,
@@ -16,28 +16,28 @@ pub struct Collected {
 /// Reads until the exit frame.
 ///
 /// # Errors
-/// In words, if the stream breaks before, or the command could not run at all.
-pub async fn collect(mut stream: BoxDuplex) -> Result<Collected, String> {
-    let mut collected = Collected::default();
+/// If the stream ends early or the command could not be started.
+pub async fn collect(mut stream: BoxDuplex) -> Result<ExecOutput, String> {
+    let mut collected = ExecOutput::default();
     loop {
         let mut head = [0; 5];
-        stream.read_exact(&mut head).await.map_err(|why| format!("the exec broke off: {why}"))?;
+        stream.read_exact(&mut head).await.map_err(|error| format!("the exec stream ended early: {error}"))?;
         let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
         if length > crate::limits::STREAM_FRAME_MAX * 16 {
-            return Err(format!("the exec sent a frame of {length} bytes"));
+            return Err(format!("an exec frame of {length} bytes is too large"));
         }
         let mut bytes = vec![0; length];
-        stream.read_exact(&mut bytes).await.map_err(|why| format!("the exec broke off: {why}"))?;
+        stream.read_exact(&mut bytes).await.map_err(|error| format!("the exec stream ended early: {error}"))?;
         let keep = |into: &mut Vec<u8>| {
-            let room = OUTPUT_MAX.saturating_sub(into.len()).min(bytes.len());
-            into.extend_from_slice(&bytes[..room]);
+            let remaining = OUTPUT_MAX.saturating_sub(into.len()).min(bytes.len());
+            into.extend_from_slice(&bytes[..remaining]);
         };
         match head[0] {
             1 => keep(&mut collected.stdout),
             2 => keep(&mut collected.stderr),
             3 => {
                 let exit: ExecExit =
-                    serde_json::from_slice(&bytes).map_err(|why| format!("the exec's end cannot be read: {why}"))?;
+                    serde_json::from_slice(&bytes).map_err(|error| format!("invalid exec exit status: {error}"))?;
                 if !exit.error.is_empty() {
                     return Err(exit.error);
                 }

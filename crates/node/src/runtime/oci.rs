@@ -1,17 +1,17 @@
-//! What is particular to OCI containers: the bundle's specification, made from the pod's; the files a pod's containers share;
-//! and taking cgroups away. It starts nothing: the shim does.
+//! Prepares OCI containers for the shim: the bundle with its runtime spec, and the files that a pod's containers share.
+//! Also removes their cgroups.
 use super::cgroup::{self, ROOT};
 use super::{ContainerSpec, RuntimeError, devices, seccomp, user};
 use crate::image::Image;
 use crate::limits::CONTAINER_PROCESSES_MAX;
-use crate::shim::protocol::{ContainerRecord, Run, SandboxRecord, write_private};
+use crate::shim::protocol::{ContainerRecord, ProcessSpec, SandboxRecord, write_private};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// Beside the bundle: what the container leaves as its last word.
+/// The termination message file in the bundle directory.
 pub const TERMINATION_FILE: &str = "termination-log";
-/// In the shim's view of the sandbox's directory: the process namespace that the pod's containers share.
-pub(crate) const PROCESSES: &str = "processes";
+/// Where the shim mounts the pod's shared PID namespace, relative to the sandbox's directory.
+pub(crate) const PID_NAMESPACE_FILE: &str = "processes";
 
 /// Names in every pod's `/etc/hosts`.
 const LOCAL_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\n\
@@ -33,7 +33,7 @@ const CAPABILITIES: [&str; 14] = [
     "KILL",
     "AUDIT_WRITE",
 ];
-/// What of `/proc` and `/sys` only a privileged container may see, and may write.
+/// Paths that are masked or read-only unless the container is privileged.
 pub(crate) const MASKED_PATHS: [&str; 12] = [
     "/proc/acpi",
     "/proc/asound",
@@ -95,11 +95,11 @@ const ALL_CAPABILITIES: [&str; 41] = [
     "CHECKPOINT_RESTORE",
 ];
 
-/// The process for the container.
+/// Resolves command, user and environment from the container and its image.
 ///
 /// # Errors
-/// `Config` if it has no command or asks for what cannot be.
-pub fn resolve(sandbox: &SandboxRecord, spec: &ContainerSpec, image: &Image) -> Result<Run, RuntimeError> {
+/// `Config` if there is no command, or the user is unknown or forbidden.
+pub fn resolve(sandbox: &SandboxRecord, spec: &ContainerSpec, image: &Image) -> Result<ProcessSpec, RuntimeError> {
     let args = image.command(&spec.command, &spec.args);
     if args.is_empty() {
         return Err(RuntimeError::Config("no command specified: neither the pod nor the image names one".into()));
@@ -116,7 +116,7 @@ pub fn resolve(sandbox: &SandboxRecord, spec: &ContainerSpec, image: &Image) -> 
     }
     let cwd = if spec.working_dir.is_empty() { image.config.working_dir.clone() } else { spec.working_dir.clone() };
     let cwd = if cwd.starts_with('/') { cwd } else { format!("/{cwd}") };
-    Ok(Run {
+    Ok(ProcessSpec {
         args,
         env,
         cwd,
@@ -131,13 +131,14 @@ pub fn resolve(sandbox: &SandboxRecord, spec: &ContainerSpec, image: &Image) -> 
     })
 }
 
-/// The signal that asks the container to end; 0 if neither the pod nor the image names one.
+/// The stop signal; 0 if neither the pod nor the image sets one.
 pub(crate) fn stop_signal(spec: &ContainerSpec, image: &Image) -> i32 {
-    signal(if spec.stop_signal.is_empty() { &image.config.stop_signal } else { &spec.stop_signal })
+    parse_signal(if spec.stop_signal.is_empty() { &image.config.stop_signal } else { &spec.stop_signal })
 }
 
-/// A signal by name or number, also one of real time: systemd is stopped by `SIGRTMIN+3`. 0 if none is named.
-fn signal(text: &str) -> i32 {
+/// Parses a signal name or number, including real-time signals (systemd stops on `SIGRTMIN+3`). Returns 0 if it is
+/// empty or unknown.
+fn parse_signal(text: &str) -> i32 {
     let name = text.strip_prefix("SIG").unwrap_or(text);
     let from = |first: i32, offset: &str| match offset {
         "" => first,
@@ -154,31 +155,31 @@ fn signal(text: &str) -> i32 {
     }
 }
 
-/// Where the container's cgroup stands in every hierarchy.
+/// The path of the container's cgroup in each hierarchy.
 #[must_use]
 pub fn cgroup(sandbox: &SandboxRecord, container: &str) -> String {
     format!("/{ROOT}/{}/{container}", sandbox.spec.cgroup)
 }
 
-/// The OCI runtime specification of a container. `held` are the capabilities this machine lets us give, `limits` the mounts that
-/// show it its own cgroup.
+/// Builds the container's OCI runtime spec. `available` lists the capabilities that the host allows; `limits` has the
+/// mounts of the container's cgroup.
 ///
 /// # Errors
-/// `Config` if its seccomp profile cannot be had.
-fn specification(
+/// `Config` if the seccomp profile cannot be loaded.
+fn runtime_spec(
     pod_dir: &Path,
     dir: &Path,
     sandbox: &SandboxRecord,
     container: &ContainerRecord,
-    held: &[String],
+    available: &[String],
     limits: Vec<Value>,
 ) -> Result<Value, RuntimeError> {
     let (spec, run) = (&container.spec, &container.run);
-    let capabilities = capabilities(spec, held);
+    let capabilities = capabilities(spec, available);
     let mut namespaces = vec![json!({"type": "mount"})];
     match &sandbox.spec {
         pod if pod.host_pid => {}
-        pod if pod.share_processes => namespaces.push(json!({"type": "pid", "path": pod_dir.join(PROCESSES)})),
+        pod if pod.share_processes => namespaces.push(json!({"type": "pid", "path": pod_dir.join(PID_NAMESPACE_FILE)})),
         _ => namespaces.push(match &run.processes {
             Some(path) => json!({"type": "pid", "path": path}),
             None => json!({"type": "pid"}),
@@ -195,7 +196,8 @@ fn specification(
         "capabilities": {"bounding": capabilities, "effective": capabilities, "permitted": capabilities},
     });
     if spec.no_new_privileges {
-        // Not even `false` otherwise: libcontainer would load the seccomp filter when it may no longer.
+        // Never set it to `false`: libcontainer would then load the seccomp filter after it has dropped the needed
+        // privileges.
         process["noNewPrivileges"] = true.into();
     }
     let mut resources = json!({"cpu": {"shares": spec.cpu_shares.max(2)}, "devices": devices::rules(spec.privileged),
@@ -210,7 +212,7 @@ fn specification(
     let mut linux =
         json!({"namespaces": namespaces, "resources": resources, "cgroupsPath": cgroup(sandbox, &container.id)});
     if spec.privileged {
-        linux["devices"] = devices::of_machine(Path::new("/dev")).into();
+        linux["devices"] = devices::host_devices(Path::new("/dev")).into();
     } else {
         linux["maskedPaths"] = json!(MASKED_PATHS);
         linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
@@ -223,7 +225,7 @@ fn specification(
         "mounts": mounts(pod_dir, dir, sandbox, spec, limits), "linux": linux}))
 }
 
-fn capabilities(spec: &ContainerSpec, held: &[String]) -> Vec<String> {
+fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
     let short = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
     let all = |list: &[String]| list.iter().any(|name| name.eq_ignore_ascii_case("ALL"));
     let (add, drop): (Vec<_>, Vec<_>) =
@@ -237,7 +239,7 @@ fn capabilities(spec: &ContainerSpec, held: &[String]) -> Vec<String> {
         .iter()
         .filter(|name| wanted(name))
         .map(|name| format!("CAP_{name}"))
-        .filter(|name| held.contains(name))
+        .filter(|name| available.contains(name))
         .collect()
 }
 
@@ -277,20 +279,21 @@ fn mounts(pod_dir: &Path, dir: &Path, sandbox: &SandboxRecord, spec: &ContainerS
     mounts
 }
 
-/// Writes the files that all containers of the pod see.
+/// Writes the files that all containers of the pod share.
 ///
 /// # Errors
-/// The disk's, in words.
+/// On an I/O error.
 pub fn write_pod_files(dir: &Path, sandbox: &SandboxRecord) -> Result<(), String> {
-    let words = |why: std::io::Error| format!("writing the pod's files: {why}");
-    std::fs::create_dir_all(dir.join("shm")).map_err(words)?;
+    let failed = |error: std::io::Error| format!("cannot write the pod's files: {error}");
+    std::fs::create_dir_all(dir.join("shm")).map_err(failed)?;
     let spec = &sandbox.spec;
-    std::fs::write(dir.join("hosts"), hosts(spec, &sandbox.ips)).map_err(words)?;
-    std::fs::write(dir.join("hostname"), format!("{}\n", hostname(spec))).map_err(words)?;
-    std::fs::write(dir.join("resolv.conf"), resolv(&spec.dns)).map_err(words)
+    std::fs::write(dir.join("hosts"), hosts(spec, &sandbox.ips)).map_err(failed)?;
+    std::fs::write(dir.join("hostname"), format!("{}\n", hostname(spec))).map_err(failed)?;
+    std::fs::write(dir.join("resolv.conf"), resolv_conf(&spec.dns)).map_err(failed)
 }
 
-/// The pod's `/etc/hosts`, as kubelets write it (`managedHostsFileContent`, `nodeHostsFileContent`): others look for the first line.
+/// The pod's `/etc/hosts` in the kubelet's format (`managedHostsFileContent`, `nodeHostsFileContent`). Other programs
+/// check its first line.
 pub(crate) fn hosts(spec: &super::SandboxSpec, ips: &[String]) -> String {
     let mut text = match spec.host_network {
         true => {
@@ -319,7 +322,7 @@ fn hostname(spec: &super::SandboxSpec) -> String {
     }
 }
 
-fn resolv(dns: &super::Dns) -> String {
+fn resolv_conf(dns: &super::Dns) -> String {
     let mut text: String = dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
     if !dns.searches.is_empty() {
         text += &format!("search {}\n", dns.searches.join(" "));
@@ -333,16 +336,16 @@ fn resolv(dns: &super::Dns) -> String {
 /// Writes the bundle of a container.
 ///
 /// # Errors
-/// `Failed` if the disk refuses.
+/// `Failed` on an I/O error, `Config` if the seccomp profile cannot be loaded.
 pub fn write_bundle(
     pod_dir: &Path,
     dir: &Path,
     sandbox: &SandboxRecord,
     container: &ContainerRecord,
 ) -> Result<(), RuntimeError> {
-    let failed = |why: std::io::Error| RuntimeError::Failed(format!("writing the container's bundle: {why}"));
+    let failed = |error: std::io::Error| RuntimeError::Failed(format!("cannot write the container's bundle: {error}"));
     let limits = cgroup::view(dir, &cgroup(sandbox, &container.id), container.spec.privileged).map_err(failed)?;
-    let spec = specification(pod_dir, dir, sandbox, container, &held(), limits)?;
+    let spec = runtime_spec(pod_dir, dir, sandbox, container, &bounding_set(), limits)?;
     let written = ["rootfs", "upper", "work"].iter().try_for_each(|part| std::fs::create_dir_all(dir.join(part)));
     let written = written.and_then(|()| std::fs::write(dir.join(TERMINATION_FILE), b"")).and_then(|()| {
         use std::os::unix::fs::PermissionsExt as _;
@@ -351,8 +354,8 @@ pub fn write_bundle(
     written.and_then(|()| write_private(&dir.join("config.json"), spec.to_string().as_bytes())).map_err(failed)
 }
 
-/// The capabilities in our bounding set: only those can be given.
-fn held() -> Vec<String> {
+/// The agent's capability bounding set. Containers can get only these capabilities.
+fn bounding_set() -> Vec<String> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status
         .lines()
@@ -367,45 +370,46 @@ fn held() -> Vec<String> {
         .collect()
 }
 
-/// Ends what is left in the cgroup of a pod whose keeper is gone, and takes it away.
+/// Kills the processes that remain in a pod's cgroup, and removes it.
 pub fn reclaim(cgroup: &str) {
     for dir in cgroup::of_pod(cgroup).iter().flat_map(|path| cgroup::dirs(path)) {
-        inner(&dir).iter().chain([&dir]).for_each(|place| empty(place));
+        child_cgroups(&dir).iter().chain([&dir]).for_each(|child| kill_and_remove(child));
     }
 }
 
-/// Ends the containers of a sandbox whose shim is gone: their ids begin with its own. What takes its place is left alone.
+/// Kills the containers of a sandbox whose shim has exited. They are found by their ID prefix, so a newer sandbox of
+/// the pod is not affected.
 pub fn reclaim_sandbox(cgroup: &str, sandbox: &str) {
     for dir in cgroup::of_pod(cgroup).iter().flat_map(|path| cgroup::dirs(path)) {
-        let of_it = |place: &&PathBuf| {
-            place.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(sandbox))
+        let of_it = |child: &&PathBuf| {
+            child.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(sandbox))
         };
-        inner(&dir).iter().filter(of_it).for_each(|place| empty(place));
+        child_cgroups(&dir).iter().filter(of_it).for_each(|child| kill_and_remove(child));
     }
 }
 
-/// Takes away the cgroups in which the pods' own stand, or once stood, if none are left in them.
-pub fn sweep() {
-    for place in ["burstable", "besteffort", ""] {
-        for dir in cgroup::dirs(&format!("{ROOT}/{place}")) {
-            // Not empty: another node of this machine uses it.
+/// Removes the current and former parent cgroups of pods if they are empty.
+pub fn remove_empty_cgroups() {
+    for child in ["burstable", "besteffort", ""] {
+        for dir in cgroup::dirs(&format!("{ROOT}/{child}")) {
+            // Fails while another node on this host uses it.
             let _ = std::fs::remove_dir(dir);
         }
     }
 }
 
-fn inner(dir: &Path) -> Vec<PathBuf> {
+fn child_cgroups(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     entries.filter(|path| path.is_dir()).collect()
 }
 
-fn empty(place: &Path) {
-    let processes = std::fs::read_to_string(place.join("cgroup.procs")).unwrap_or_default();
+fn kill_and_remove(child: &Path) {
+    let processes = std::fs::read_to_string(child.join("cgroup.procs")).unwrap_or_default();
     for pid in processes.lines().filter_map(|line| line.parse().ok()) {
         let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL);
     }
-    // Busy until the kernel has reaped them; the next reclaim finds it.
-    let _ = std::fs::remove_dir(place);
+    // Fails until the processes are reaped; the next reclaim retries.
+    let _ = std::fs::remove_dir(child);
 }
 
 #[cfg(test)]
@@ -413,9 +417,9 @@ mod tests {
     use super::*;
 
     fn caps(spec: ContainerSpec) -> Vec<String> {
-        let held: Vec<String> =
+        let available: Vec<String> =
             ALL_CAPABILITIES.iter().filter(|name| **name != "SYS_RESOURCE").map(|name| format!("CAP_{name}")).collect();
-        capabilities(&spec, &held)
+        capabilities(&spec, &available)
     }
 
     #[test]
@@ -458,7 +462,7 @@ mod tests {
         for (text, number) in
             [("", 0), ("SIGQUIT", 3), ("TERM", 15), ("9", 9), ("SIGNONSENSE", 0), ("SIGRTMIN+3", 37), ("RTMAX-1", 63)]
         {
-            assert_eq!(signal(text), number, "{text}");
+            assert_eq!(parse_signal(text), number, "{text}");
         }
     }
 }

@@ -1,29 +1,29 @@
-//! What is particular to plain processes: no namespaces, no mounts, the machine's network. It prepares; the shim starts.
+//! Prepares containers that the shim runs as plain processes: no namespaces, no mounts, the host's network.
 use super::{ContainerSpec, RuntimeError, user};
 use crate::image::Image;
-use crate::shim::protocol::{self, CONTAINERS, Run, STATE_FILE, StateRecord};
+use crate::shim::protocol::{self, CONTAINERS, ProcessSpec, STATE_FILE, StateRecord};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
-/// What a container is without namespaces, said in the node's condition.
+/// The limitations of this engine, for the node's condition.
 #[must_use]
-pub fn lacks(why: &str) -> Vec<String> {
+pub fn limitations(cause: &str) -> Vec<String> {
     vec![
         format!(
-            "Containers are plain processes of this machine ({why}): no isolation, no limits, the machine's network, and two pods cannot use the same port."
+            "Containers are plain processes of this machine ({cause}): no isolation, no limits, the machine's network, and two pods cannot use the same port."
         ),
         "Volumes are not mounted: their directories are named by variables RUTTER_MOUNT_<PATH>.".into(),
         "Services are not rerouted on this node.".into(),
     ]
 }
 
-/// The process for the container; copies the image's files to `dir`.
+/// Resolves command, user and environment, and copies the image's files to `dir`.
 ///
 /// # Errors
-/// `Config` if it has no command or asks for what only root can give.
-pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -> Result<Run, RuntimeError> {
+/// `Config` if there is no command or the user is invalid, `Failed` if the copy fails.
+pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -> Result<ProcessSpec, RuntimeError> {
     let mut args = image.command(&spec.command, &spec.args);
     if args.is_empty() {
         return Err(RuntimeError::Config("no command specified: neither the pod nor the image names one".into()));
@@ -32,7 +32,7 @@ pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -
     let mut env = image.environment();
     let root = match image.builtin {
         true => {
-            // The image is the binary; here it need not be copied into a root of its own.
+            // The built-in image is this binary, so it needs no root directory.
             env.clear();
             let own = binary.parent().map(|folder| folder.display().to_string()).unwrap_or_default();
             env.push(("PATH".into(), format!("{own}:/usr/local/bin:/usr/bin:/bin")));
@@ -44,7 +44,8 @@ pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -
         false => {
             let root = dir.join("root");
             for lower in image.lowers.iter().rev() {
-                merge(lower, &root).map_err(|why| RuntimeError::Failed(format!("copying the image's files: {why}")))?;
+                merge(lower, &root)
+                    .map_err(|cause| RuntimeError::Failed(format!("cannot copy the image's files: {cause}")))?;
             }
             Some(root)
         }
@@ -64,7 +65,7 @@ pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -
     }
     let cwd = if spec.working_dir.is_empty() { image.config.working_dir.clone() } else { spec.working_dir.clone() };
     let chroot = root.is_some() && nix::unistd::geteuid().is_root();
-    Ok(Run {
+    Ok(ProcessSpec {
         args,
         env,
         cwd,
@@ -79,18 +80,18 @@ pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -
     })
 }
 
-/// Ends the containers of a sandbox whose shim is gone, each with its session.
+/// Kills the process group of each container of a sandbox whose shim has exited.
 pub fn reclaim(sandbox: &Path) {
     let containers = std::fs::read_dir(sandbox.join(CONTAINERS)).into_iter().flatten().flatten();
     for container in containers {
         let Ok(state) = protocol::read_file::<StateRecord>(&container.path().join(STATE_FILE)) else { continue };
-        if state.end.is_none() && state.ticks.is_some() && state.ticks == protocol::ticks(state.pid) {
+        if state.end.is_none() && state.ticks.is_some() && state.ticks == protocol::start_ticks(state.pid) {
             let _ = nix::sys::signal::killpg(Pid::from_raw(state.pid), Signal::SIGKILL);
         }
     }
 }
 
-/// Copies a layer over what is there, taking away what it hides.
+/// Copies a layer onto `to` and applies its whiteouts.
 pub(crate) fn merge(from: &Path, to: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {
@@ -99,8 +100,8 @@ pub(crate) fn merge(from: &Path, to: &Path) -> std::io::Result<()> {
         let target = to.join(&name);
         let hidden = name.to_str().and_then(|name| name.strip_prefix(".wh.")).map(|name| to.join(name));
         if kind.is_char_device() || hidden.is_some() {
-            let gone = hidden.unwrap_or(target);
-            let _ = std::fs::remove_dir_all(&gone).or_else(|_| std::fs::remove_file(&gone));
+            let removed = hidden.unwrap_or(target);
+            let _ = std::fs::remove_dir_all(&removed).or_else(|_| std::fs::remove_file(&removed));
         } else if kind.is_dir() {
             if target.symlink_metadata().is_ok_and(|meta| !meta.is_dir()) {
                 std::fs::remove_file(&target)?;

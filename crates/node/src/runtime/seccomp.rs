@@ -1,6 +1,6 @@
 //! The seccomp filter in a container's runtime spec (`linux.seccomp`): the default profile as containerd has it, or a file of
 //! this machine.
-use super::{ContainerSpec, Profile, RuntimeError};
+use super::{ContainerSpec, RuntimeError, SeccompProfile};
 use serde_json::{Value, json};
 use std::path::{Component, Path};
 
@@ -9,36 +9,36 @@ pub(super) const LOCAL_PROFILES: &str = "/var/lib/kubelet/seccomp";
 const DEFAULT: &str = include_str!("../../data/seccomp.txt");
 /// `CLONE_NEW*` of clone(2): a new namespace needs `CAP_SYS_ADMIN`.
 const NEW_NAMESPACES: u64 = 0x7e02_0000;
-/// What personality(2) may be asked for: Linux, `UNAME26`, `PER_LINUX32`, both, and the present value.
+/// Allowed arguments of personality(2): Linux, `UNAME26`, `PER_LINUX32`, both, and the query for the current value.
 const PERSONALITIES: [u64; 5] = [0, 0x2_0000, 0x8, 0x2_0008, 0xffff_ffff];
 /// Socket families that are refused: `AF_ALG` and `AF_VSOCK`, which reach the kernel's ciphers and the machine's hypervisor.
 const AF_ALG: u64 = 38;
 const AF_VSOCK: u64 = 40;
 const ENOSYS: i32 = nix::libc::ENOSYS;
 
-/// The container's filter, if it has one. A privileged container never has.
+/// The container's filter, if it has one. Privileged containers have none.
 ///
 /// # Errors
-/// `Config` if a profile of this machine cannot be read.
+/// `Config` if a localhost profile cannot be read.
 pub(super) fn filter(spec: &ContainerSpec, capabilities: &[String]) -> Result<Option<Value>, RuntimeError> {
     let mut filter = match &spec.seccomp {
         _ if spec.privileged => return Ok(None),
-        None | Some(Profile::Unconfined) => return Ok(None),
-        Some(Profile::RuntimeDefault) => default_profile(capabilities),
-        Some(Profile::Localhost(name)) => local_profile(name)?,
+        None | Some(SeccompProfile::Unconfined) => return Ok(None),
+        Some(SeccompProfile::RuntimeDefault) => default_profile(capabilities),
+        Some(SeccompProfile::Localhost(name)) => local_profile(name)?,
     };
     swap_masks(&mut filter);
     Ok(Some(filter))
 }
 
 fn local_profile(name: &str) -> Result<Value, RuntimeError> {
-    let failed = |why: String| RuntimeError::Config(format!("cannot load seccomp profile {name:?}: {why}"));
+    let failed = |error: String| RuntimeError::Config(format!("cannot load seccomp profile {name:?}: {error}"));
     if !Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
         return Err(failed("it must be a relative path without '..'".into()));
     }
     let path = Path::new(LOCAL_PROFILES).join(name);
-    let text = std::fs::read(&path).map_err(|why| failed(format!("{}: {why}", path.display())))?;
-    serde_json::from_slice(&text).map_err(|why| failed(why.to_string()))
+    let text = std::fs::read(&path).map_err(|error| failed(format!("{}: {error}", path.display())))?;
+    serde_json::from_slice(&text).map_err(|error| failed(error.to_string()))
 }
 
 fn default_profile(capabilities: &[String]) -> Value {
@@ -59,13 +59,13 @@ fn default_profile(capabilities: &[String]) -> Value {
     calls.extend(PERSONALITIES.map(|value| allow("personality", "SCMP_CMP_EQ", value, 0)));
     if !held("SYS_ADMIN") {
         calls.push(allow("clone", "SCMP_CMP_MASKED_EQ", NEW_NAMESPACES, 0));
-        // Its flags lie in memory, where no filter can read them. With this answer the C libraries use `clone`.
+        // A filter cannot read the flags of `clone3`, which are in memory. On ENOSYS, C libraries fall back to `clone`.
         calls.push(json!({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS}));
     }
     json!({"defaultAction": "SCMP_ACT_ERRNO", "architectures": architectures(), "syscalls": calls})
 }
 
-/// A program of a related architecture runs too, and its calls have other numbers.
+/// Includes the compatible architectures, whose system calls have other numbers.
 fn architectures() -> &'static [&'static str] {
     match std::env::consts::ARCH {
         "x86_64" => &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
@@ -93,7 +93,7 @@ mod tests {
     fn calls_follow_the_capabilities() {
         let names = |capabilities: &[&str]| {
             let capabilities: Vec<String> = capabilities.iter().map(|&name| name.into()).collect();
-            let spec = ContainerSpec { seccomp: Some(Profile::RuntimeDefault), ..ContainerSpec::default() };
+            let spec = ContainerSpec { seccomp: Some(SeccompProfile::RuntimeDefault), ..ContainerSpec::default() };
             let filter = filter(&spec, &capabilities).expect("a profile").expect("a filter");
             filter["syscalls"][0]["names"].as_array().expect("names").clone()
         };
@@ -104,15 +104,18 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_filter() {
+    fn unconfined_and_privileged_containers_have_no_filter() {
         let filtered = |seccomp, privileged| {
             filter(&ContainerSpec { seccomp, privileged, ..ContainerSpec::default() }, &[]).map(|found| found.is_some())
         };
         assert_eq!(filtered(None, false), Ok(false));
-        assert_eq!(filtered(Some(Profile::Unconfined), false), Ok(false));
-        assert_eq!(filtered(Some(Profile::RuntimeDefault), true), Ok(false));
+        assert_eq!(filtered(Some(SeccompProfile::Unconfined), false), Ok(false));
+        assert_eq!(filtered(Some(SeccompProfile::RuntimeDefault), true), Ok(false));
         for name in ["../x.json", "/etc/x.json", "none.json"] {
-            assert!(matches!(filtered(Some(Profile::Localhost(name.into())), false), Err(RuntimeError::Config(_))));
+            assert!(matches!(
+                filtered(Some(SeccompProfile::Localhost(name.into())), false),
+                Err(RuntimeError::Config(_))
+            ));
         }
     }
 }

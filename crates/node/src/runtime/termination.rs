@@ -8,14 +8,14 @@ use std::path::Path;
 
 /// `log`: read if `file` is empty; only for a container that failed and has the policy `FallbackToLogsOnError`.
 pub(super) fn message(file: &Path, log: Option<&Path>) -> String {
-    let written = end(file, TERMINATION_MESSAGE_BYTES).unwrap_or_default();
+    let written = read_tail(file, TERMINATION_MESSAGE_BYTES).unwrap_or_default();
     match log {
-        Some(log) if written.is_empty() => logged(log),
+        Some(log) if written.is_empty() => log_tail(log),
         _ => String::from_utf8_lossy(&written).into_owned(),
     }
 }
 
-fn end(path: &Path, bytes_max: usize) -> std::io::Result<Vec<u8>> {
+fn read_tail(path: &Path, bytes_max: usize) -> std::io::Result<Vec<u8>> {
     let mut file = File::open(path)?;
     let length = file.metadata()?.len();
     file.seek(SeekFrom::Start(length.saturating_sub(bytes_max as u64)))?;
@@ -25,9 +25,9 @@ fn end(path: &Path, bytes_max: usize) -> std::io::Result<Vec<u8>> {
 }
 
 /// The text of the log's last lines. Records are those of the CRI: `STAMP STREAM TAG TEXT`.
-fn logged(log: &Path) -> String {
+fn log_tail(log: &Path) -> String {
     let bytes =
-        end(log, TERMINATION_LOG_BYTES + TERMINATION_LOG_LINES * TERMINATION_LOG_RECORD_MAX).unwrap_or_default();
+        read_tail(log, TERMINATION_LOG_BYTES + TERMINATION_LOG_LINES * TERMINATION_LOG_RECORD_MAX).unwrap_or_default();
     let mut lines: Vec<Vec<u8>> = Vec::new();
     let mut open = false;
     for record in bytes.split_inclusive(|byte| *byte == b'\n') {
@@ -56,21 +56,21 @@ mod tests {
     fn the_end_counts() {
         let dir = tempfile::tempdir().expect("a directory");
         let (file, log) = (dir.path().join("file"), dir.path().join("log"));
-        let said = |written: &str, logged: &str| {
+        let messages = |written: &str, logged: &str| {
             std::fs::write(&file, written).expect("writes");
             std::fs::write(&log, logged).expect("writes");
             (message(&file, None), message(&file, Some(&log)))
         };
         let record = |tag: &str, text: &str| format!("2026-12-19T00:00:00.000000000Z stderr {tag} {text}\n");
         let long = format!("begin{}", "x".repeat(TERMINATION_MESSAGE_BYTES));
-        assert_eq!(said(&long, "").0, "x".repeat(TERMINATION_MESSAGE_BYTES));
-        assert_eq!(said("word", &record("F", "other")), ("word".into(), "word".into()));
+        assert_eq!(messages(&long, "").0, "x".repeat(TERMINATION_MESSAGE_BYTES));
+        assert_eq!(messages("word", &record("F", "other")), ("word".into(), "word".into()));
         let pieces = [record("F", "first"), record("P", "a "), record("F", "b")].concat();
-        assert_eq!(said("", &pieces), (String::new(), "first\na b\n".into()));
+        assert_eq!(messages("", &pieces), (String::new(), "first\na b\n".into()));
         let many: String = (0..200).map(|number| record("F", &number.to_string())).collect();
-        let (_, text) = said("", &many);
+        let (_, text) = messages("", &many);
         assert_eq!((text.lines().count(), text.lines().next()), (TERMINATION_LOG_LINES, Some("120")));
-        let (_, text) = said("", &record("F", &"é".repeat(8_000)));
+        let (_, text) = messages("", &record("F", &"é".repeat(8_000)));
         assert!(text.len() <= TERMINATION_LOG_BYTES + 4 && text.ends_with("é\n"), "{text}");
     }
 }

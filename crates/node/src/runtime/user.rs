@@ -1,12 +1,12 @@
-//! Who a container runs as: the pod's numbers, or the image's words looked up in the image's own `/etc/passwd`.
+//! Resolves a container's user and groups from the pod's IDs, or from the image's user and `/etc/passwd`.
 use super::{ContainerSpec, RuntimeError};
 use crate::image::Image;
 use std::path::PathBuf;
 
-/// User, group, and all groups: the first, those that the pod names, and by the image's `/etc/group` those of its user.
+/// Returns UID, GID and all groups: the primary one, the pod's, and the user's in the image's `/etc/group`.
 ///
 /// # Errors
-/// `Config` if the image names a user it does not have, or the pod forbids root and it would be.
+/// `Config` if the image's user or group is unknown, or `runAsNonRoot` is violated.
 pub fn resolve(spec: &ContainerSpec, image: &Image) -> Result<(u32, u32, Vec<u32>), RuntimeError> {
     let (name, group) = image.config.user.split_once(':').unwrap_or((&image.config.user, ""));
     let (user, primary) = match spec.user {
@@ -83,7 +83,7 @@ fn entry(lowers: &[PathBuf], file: &str, fits: impl Fn(&[&str]) -> bool) -> Opti
 fn text(lowers: &[PathBuf], file: &str) -> Option<String> {
     lowers.iter().find_map(|lower| {
         let path = lower.join(file);
-        // A link in an image could lead anywhere on the machine.
+        // Do not follow a symlink: it could point to any file of the host.
         let plain = std::fs::symlink_metadata(&path).is_ok_and(|meta| meta.is_file() && meta.len() < 1 << 20);
         plain.then(|| std::fs::read_to_string(path).ok()).flatten()
     })
@@ -92,7 +92,7 @@ fn text(lowers: &[PathBuf], file: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::Config;
+    use crate::image::ImageConfig;
 
     #[test]
     fn numbers_names_and_root() {
@@ -103,12 +103,12 @@ mod tests {
         std::fs::write(dir.path().join("etc/group"), "web:x:33:\nmail:x:8:web,app\nadm:x:4:root,app\n")
             .expect("writes");
         let image = |user: &str| Image {
-            config: Config { user: user.into(), ..Config::default() },
+            config: ImageConfig { user: user.into(), ..ImageConfig::default() },
             lowers: vec![dir.path().to_owned()],
             ..Image::default()
         };
         let ask = |user: &str, spec: ContainerSpec| {
-            resolve(&spec, &image(user)).map(|(user, group, _)| (user, group)).map_err(|why| why.to_string())
+            resolve(&spec, &image(user)).map(|(user, group, _)| (user, group)).map_err(|error| error.to_string())
         };
         let spec = ContainerSpec::default;
         assert_eq!(ask("", spec()), Ok((0, 0)));
@@ -121,9 +121,10 @@ mod tests {
         assert_eq!(groups(asked.clone()), Ok(vec![4, 8, 1_002, 2_000]));
         assert_eq!(groups(ContainerSpec { groups_strict: true, ..asked }), Ok(vec![4, 1_002, 2_000]));
         assert_eq!(groups(ContainerSpec { user: Some(7), group: Some(9), ..spec() }), Ok(vec![9]));
-        assert!(ask("nobody", spec()).is_err_and(|why| why.contains("passwd")));
+        assert!(ask("nobody", spec()).is_err_and(|error| error.contains("passwd")));
         assert!(
-            ask("", ContainerSpec { must_not_be_root: true, ..spec() }).is_err_and(|why| why.contains("runAsNonRoot"))
+            ask("", ContainerSpec { must_not_be_root: true, ..spec() })
+                .is_err_and(|error| error.contains("runAsNonRoot"))
         );
     }
 }

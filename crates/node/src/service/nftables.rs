@@ -1,31 +1,30 @@
-//! Services by nftables: keeps what was written last and hands the step to the next to `nft`, in one transaction. It must
-//! never write twice what already stands, nor leave the rules between two states.
+//! The nftables Service proxy. It remembers the last ruleset and applies only the difference, in one transaction.
 pub mod render;
 pub mod ruleset;
 
-use super::table::{ServicePort, servers};
-use super::{Done, Services, conntrack};
-use crate::network::address::Range;
+use super::table::{ServicePort, service_ports};
+use super::{ProxyFuture, ServiceProxy, conntrack};
+use crate::network::address::Cidr;
 use crate::nft;
-use render::{Place, render};
+use render::{NodeNetwork, render};
 use ruleset::Ruleset;
 use serde_json::Value;
 use std::sync::{Mutex, PoisonError};
 
-/// Whether packets that stay on one bridge pass the rules: a switch of each network namespace, from the module br_netfilter.
-const BRIDGE_IS_SEEN: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
+/// The br_netfilter sysctl (per network namespace) that passes bridged packets through netfilter.
+const BRIDGE_NETFILTER: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 
 pub struct Nftables {
     table: String,
     node: String,
-    pod_ranges: Mutex<Vec<Range>>,
+    pod_ranges: Mutex<Vec<Cidr>>,
     /// One transaction at a time.
-    written: tokio::sync::Mutex<Written>,
+    written: tokio::sync::Mutex<AppliedRules>,
 }
 
 #[derive(Default)]
-struct Written {
-    /// What stands in the kernel, as far as we know; `None`: anything.
+struct AppliedRules {
+    /// The ruleset in the kernel; `None` if it is unknown.
     ruleset: Option<Ruleset>,
     servers: Vec<ServicePort>,
 }
@@ -42,42 +41,45 @@ impl Nftables {
         }
     }
 
-    fn place(&self) -> Place {
+    fn node_network(&self) -> NodeNetwork {
         let ranges = self.pod_ranges.lock().unwrap_or_else(PoisonError::into_inner);
-        let pod_ranges = ranges.iter().map(Range::to_string).collect();
-        let seen = std::fs::read_to_string(BRIDGE_IS_SEEN).is_ok_and(|text| text.trim() == "1");
-        Place { pod_ranges, bridge_is_seen: seen }
+        let pod_ranges = ranges.iter().map(Cidr::to_string).collect();
+        let seen = std::fs::read_to_string(BRIDGE_NETFILTER).is_ok_and(|text| text.trim() == "1");
+        NodeNetwork { pod_ranges, bridge_netfilter: seen }
     }
 
     async fn write(&self, services: &[Value], slices: &[Value]) -> Result<(), String> {
-        let servers = servers(services, slices, &self.node);
-        let ruleset = render(&servers, &self.place());
+        let servers = service_ports(services, slices, &self.node);
+        let ruleset = render(&servers, &self.node_network());
         let mut written = self.written.lock().await;
         if written.ruleset.as_ref() == Some(&ruleset) {
             return Ok(());
         }
-        // Taken out: if this is given up half-way, nobody knows what stands.
+        // Take the ruleset out, so that it counts as unknown if this call fails or is cancelled.
         match written.ruleset.take() {
             Some(before) => {
-                if let Err(why) = nft::apply(&ruleset.step(&before, &self.table)).await {
-                    tracing::warn!(why, "the rules of services are not what was written: writing them anew");
-                    nft::apply(&ruleset.whole(&self.table)).await?;
+                if let Err(error) = nft::apply(&ruleset.diff_script(&before, &self.table)).await {
+                    tracing::warn!(
+                        error,
+                        "incremental update of the Service rules failed; rewriting the whole nftables table"
+                    );
+                    nft::apply(&ruleset.replace_script(&self.table)).await?;
                 }
             }
-            None => nft::apply(&ruleset.whole(&self.table)).await?,
+            None => nft::apply(&ruleset.replace_script(&self.table)).await?,
         }
         let stale = conntrack::stale(&written.servers, &servers);
-        *written = Written { ruleset: Some(ruleset), servers };
-        conntrack::cut(stale).await;
+        *written = AppliedRules { ruleset: Some(ruleset), servers };
+        conntrack::delete_entries(stale).await;
         Ok(())
     }
 
-    async fn again(&self) -> Result<(), String> {
+    async fn restore_rules(&self) -> Result<(), String> {
         let written = self.written.lock().await;
         match &written.ruleset {
-            Some(ruleset) if !nft::stands(&self.table).await => {
-                tracing::warn!("somebody took the rules of services away; they are written again");
-                nft::apply(&ruleset.whole(&self.table)).await
+            Some(ruleset) if !nft::table_exists(&self.table).await => {
+                tracing::warn!("another program deleted the nftables table of Services; restoring it");
+                nft::apply(&ruleset.replace_script(&self.table)).await
             }
             _ => Ok(()),
         }
@@ -85,25 +87,25 @@ impl Nftables {
 
     async fn clear(&self) -> Result<(), String> {
         let mut written = self.written.lock().await;
-        *written = Written::default();
+        *written = AppliedRules::default();
         nft::apply(&format!("add table ip {0}\ndelete table ip {0}\n", self.table)).await
     }
 }
 
-impl Services for Nftables {
-    fn apply<'a>(&'a self, services: &'a [Value], slices: &'a [Value]) -> Done<'a> {
+impl ServiceProxy for Nftables {
+    fn apply<'a>(&'a self, services: &'a [Value], slices: &'a [Value]) -> ProxyFuture<'a> {
         Box::pin(self.write(services, slices))
     }
 
-    fn restore(&self) -> Done<'_> {
-        Box::pin(self.again())
+    fn restore(&self) -> ProxyFuture<'_> {
+        Box::pin(self.restore_rules())
     }
 
-    fn remove<'a>(&'a self) -> Done<'a> {
+    fn remove<'a>(&'a self) -> ProxyFuture<'a> {
         Box::pin(self.clear())
     }
 
-    fn set_pod_ranges(&self, ranges: &[Range]) {
+    fn set_pod_ranges(&self, ranges: &[Cidr]) {
         *self.pod_ranges.lock().unwrap_or_else(PoisonError::into_inner) = ranges.to_vec();
     }
 

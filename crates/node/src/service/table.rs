@@ -1,5 +1,4 @@
-//! From Services and EndpointSlices to the table of virtual servers. Pure: it knows nothing of rules, sockets or time, and
-//! must never fail: what it cannot read it leaves out.
+//! Builds the table of Service ports from Services and EndpointSlices. Pure; invalid input is skipped.
 use crate::limits::SERVICE_AFFINITY_SECONDS;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,17 +37,17 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// Which endpoints a connection may be led to.
+/// A traffic policy: which endpoints may receive a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Policy {
+pub enum TrafficPolicy {
     #[default]
     Cluster,
     /// Only those on this node.
     Local,
 }
 
-/// A range of addresses that may come in through a load balancer's address: network and length.
-pub type Source = (Ipv4Addr, u8);
+/// An entry of `loadBalancerSourceRanges`: network and prefix length.
+pub type SourceRange = (Ipv4Addr, u8);
 
 /// One port of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,64 +61,64 @@ pub struct ServicePort {
     pub external_addresses: BTreeSet<Ipv4Addr>,
     pub balancer_addresses: BTreeSet<Ipv4Addr>,
     pub node_port: Option<u16>,
-    /// Who may come through the balancer's addresses; `None`: everybody.
-    pub sources: Option<BTreeSet<Source>>,
-    /// Seconds for which a client stays with its endpoint.
+    /// The sources that may use the load balancer addresses; `None` allows all.
+    pub sources: Option<BTreeSet<SourceRange>>,
+    /// The session affinity timeout in seconds.
     pub affinity: Option<u64>,
-    /// For connections to the cluster's addresses.
-    pub inside: Policy,
-    /// For connections to all others.
-    pub outside: Policy,
-    /// Endpoints anywhere.
+    /// `internalTrafficPolicy`.
+    pub internal_policy: TrafficPolicy,
+    /// `externalTrafficPolicy`.
+    pub external_policy: TrafficPolicy,
+    /// Endpoints on all nodes.
     pub endpoints: Vec<Endpoint>,
     /// Endpoints on this node.
     pub local_endpoints: Vec<Endpoint>,
 }
 
-/// How good an endpoint is. Only the best kind there is gets connections (KEP-1669).
+/// Only the endpoints with the highest available preference get connections (KEP-1669).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum EndpointPreference {
-    /// It is going, and answers until it has gone.
+    /// Terminating, but still serving.
     Draining,
     Ready,
 }
 
-/// The virtual servers, in the order of their services' namespaces and names.
+/// All Service ports, ordered by namespace and name.
 #[must_use]
-pub fn servers(services: &[Value], slices: &[Value], node: &str) -> Vec<ServicePort> {
+pub fn service_ports(services: &[Value], slices: &[Value], node: &str) -> Vec<ServicePort> {
     let mut slices_of: BTreeMap<(&str, &str), Vec<&Value>> = BTreeMap::new();
-    let ours = |slice: &&Value| matches!(text(slice, "/addressType"), "IPv4" | "") && !headless(slice);
+    let ours = |slice: &&Value| matches!(text(slice, "/addressType"), "IPv4" | "") && !is_headless(slice);
     for slice in slices.iter().filter(ours) {
         let owner = text(slice, "/metadata/labels/kubernetes.io~1service-name");
         slices_of.entry((text(slice, "/metadata/namespace"), owner)).or_default().push(slice);
     }
     let named = |service| ((text(service, "/metadata/namespace"), text(service, "/metadata/name")), service);
-    let services: BTreeMap<_, _> = services.iter().filter(|service| served(service)).map(named).collect();
+    let services: BTreeMap<_, _> = services.iter().filter(|service| is_proxied(service)).map(named).collect();
     let mut servers = Vec::new();
     for (key, service) in services {
         let slices = slices_of.get(&key).map_or(&[][..], Vec::as_slice);
-        servers.extend(list(service, "/spec/ports").iter().filter_map(|port| server(service, port, slices, node)));
+        servers.extend(list(service, "/spec/ports").iter().filter_map(|port| parse_port(service, port, slices, node)));
     }
     servers
 }
 
-/// Marked as not for proxies, whatever its kind (kube-proxy leaves out both Services and slices with this label).
-fn headless(object: &Value) -> bool {
+/// kube-proxy ignores both Services and EndpointSlices with this label.
+fn is_headless(object: &Value) -> bool {
     object.pointer("/metadata/labels/service.kubernetes.io~1headless").is_some()
 }
 
-/// Not headless, not a mere alias, and not given to another proxy.
-fn served(service: &Value) -> bool {
+/// Excludes headless and ExternalName Services, and those of another proxy.
+fn is_proxied(service: &Value) -> bool {
     text(service, "/spec/type") != "ExternalName"
-        && !headless(service)
+        && !is_headless(service)
         && !cluster_addresses(service).is_empty()
         && service.pointer("/metadata/labels/service.kubernetes.io~1service-proxy-name").is_none()
 }
 
-fn server(service: &Value, port: &Value, slices: &[&Value], node: &str) -> Option<ServicePort> {
+fn parse_port(service: &Value, port: &Value, slices: &[&Value], node: &str) -> Option<ServicePort> {
     let protocol = Protocol::parse(text(port, "/protocol"))?;
     let port_name = text(port, "/name");
-    let found = found(slices, port_name, protocol, node);
+    let found = usable_endpoints(slices, port_name, protocol, node);
     let kind = text(service, "/spec/type");
     let balanced = kind == "LoadBalancer";
     Some(ServicePort {
@@ -133,15 +132,15 @@ fn server(service: &Value, port: &Value, slices: &[&Value], node: &str) -> Optio
         node_port: if balanced || kind == "NodePort" { number(port, "/nodePort") } else { None },
         sources: if balanced { sources(service) } else { None },
         affinity: affinity(service),
-        inside: policy(service, "/spec/internalTrafficPolicy"),
-        outside: policy(service, "/spec/externalTrafficPolicy"),
-        endpoints: best(&found, false),
-        local_endpoints: best(&found, true),
+        internal_policy: policy(service, "/spec/internalTrafficPolicy"),
+        external_policy: policy(service, "/spec/externalTrafficPolicy"),
+        endpoints: preferred_endpoints(&found, false),
+        local_endpoints: preferred_endpoints(&found, true),
     })
 }
 
-/// Every endpoint of this port that may be used at all: how good it is, and whether it is on this node.
-fn found(
+/// The usable endpoints of a port, each with its preference and whether it is on this node.
+fn usable_endpoints(
     slices: &[&Value],
     port_name: &str,
     protocol: Protocol,
@@ -157,18 +156,20 @@ fn found(
         for endpoint in list(slice, "/endpoints") {
             // All addresses of an endpoint lead to the same pod.
             let first = list(endpoint, "/addresses").first().and_then(Value::as_str);
-            let (Some(ip), Some(worth)) = (first.and_then(|ip| ip.parse().ok()), worth(endpoint)) else { continue };
+            let (Some(ip), Some(preference)) = (first.and_then(|ip| ip.parse().ok()), preference(endpoint)) else {
+                continue;
+            };
             let local = !node.is_empty() && text(endpoint, "/nodeName") == node;
-            let known = found.entry(Endpoint { ip, port }).or_insert((worth, local));
-            *known = (known.0.max(worth), known.1 || local);
+            let known = found.entry(Endpoint { ip, port }).or_insert((preference, local));
+            *known = (known.0.max(preference), known.1 || local);
         }
     }
     found
 }
 
-fn worth(endpoint: &Value) -> Option<EndpointPreference> {
+fn preference(endpoint: &Value) -> Option<EndpointPreference> {
     let condition = |name: &str| endpoint.pointer("/conditions").and_then(|all| all.get(name)).and_then(Value::as_bool);
-    // What is not said of readiness counts as true, of terminating as false.
+    // `ready` defaults to true, `terminating` to false.
     let ready = condition("ready").unwrap_or(true);
     let serving = condition("serving").unwrap_or(ready);
     let terminating = condition("terminating").unwrap_or(false);
@@ -181,10 +182,10 @@ fn worth(endpoint: &Value) -> Option<EndpointPreference> {
     }
 }
 
-fn best(found: &BTreeMap<Endpoint, (EndpointPreference, bool)>, only_local: bool) -> Vec<Endpoint> {
+fn preferred_endpoints(found: &BTreeMap<Endpoint, (EndpointPreference, bool)>, only_local: bool) -> Vec<Endpoint> {
     let allowed = |local: bool| local || !only_local;
-    let most = found.values().filter(|(_, local)| allowed(*local)).map(|(worth, _)| *worth).max();
-    let chosen = found.iter().filter(|(_, (worth, local))| allowed(*local) && Some(*worth) == most);
+    let most = found.values().filter(|(_, local)| allowed(*local)).map(|(preference, _)| *preference).max();
+    let chosen = found.iter().filter(|(_, (preference, local))| allowed(*local) && Some(*preference) == most);
     chosen.map(|(endpoint, _)| *endpoint).collect()
 }
 
@@ -196,21 +197,21 @@ fn cluster_addresses(service: &Value) -> BTreeSet<Ipv4Addr> {
 
 fn balancer_addresses(service: &Value) -> BTreeSet<Ipv4Addr> {
     let ingress = list(service, "/status/loadBalancer/ingress").iter();
-    // A balancer of mode `Proxy` wants to be passed through even from inside.
+    // With `ipMode: Proxy`, traffic from inside the cluster must pass the load balancer too.
     ingress
         .filter(|point| text(point, "/ipMode") != "Proxy")
         .filter_map(|point| text(point, "/ip").parse().ok())
         .collect()
 }
 
-fn sources(service: &Value) -> Option<BTreeSet<Source>> {
+fn sources(service: &Value) -> Option<BTreeSet<SourceRange>> {
     let ranges = list(service, "/spec/loadBalancerSourceRanges");
-    let parsed: BTreeSet<Source> = ranges.iter().filter_map(Value::as_str).filter_map(source).collect();
-    // A list of which nothing can be read lets nobody in.
+    let parsed: BTreeSet<SourceRange> = ranges.iter().filter_map(Value::as_str).filter_map(source).collect();
+    // A list without a valid entry allows no source.
     if ranges.is_empty() || parsed.iter().any(|(_, length)| *length == 0) { None } else { Some(parsed) }
 }
 
-fn source(text: &str) -> Option<Source> {
+fn source(text: &str) -> Option<SourceRange> {
     let (ip, length) = text.trim().split_once('/')?;
     let (ip, length) = (ip.parse::<Ipv4Addr>().ok()?, length.parse::<u8>().ok().filter(|length| *length <= 32)?);
     let mask = u32::MAX.checked_shl(32 - u32::from(length)).unwrap_or(0);
@@ -220,12 +221,12 @@ fn source(text: &str) -> Option<Source> {
 fn affinity(service: &Value) -> Option<u64> {
     let seconds = service.pointer("/spec/sessionAffinityConfig/clientIP/timeoutSeconds").and_then(Value::as_u64);
     let asked = text(service, "/spec/sessionAffinity") == "ClientIP";
-    // No more than a day, as the API has it: a nonsense number must not spoil the rules of all.
+    // Clamp to the API's maximum of one day, so that an invalid value cannot fail the whole ruleset.
     asked.then(|| seconds.unwrap_or(SERVICE_AFFINITY_SECONDS).clamp(1, 86_400))
 }
 
-fn policy(service: &Value, pointer: &str) -> Policy {
-    if text(service, pointer) == "Local" { Policy::Local } else { Policy::Cluster }
+fn policy(service: &Value, pointer: &str) -> TrafficPolicy {
+    if text(service, pointer) == "Local" { TrafficPolicy::Local } else { TrafficPolicy::Cluster }
 }
 
 fn addresses(values: &[Value]) -> BTreeSet<Ipv4Addr> {

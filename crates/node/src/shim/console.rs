@@ -1,4 +1,4 @@
-//! Terminals: a pair of them, and their size. No processes here.
+//! Pseudoterminals: opening, resizing, and the OCI console socket.
 use nix::libc;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
 use std::io::IoSliceMut;
@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 /// A new terminal: (master, slave).
 pub(super) fn open() -> Result<(OwnedFd, OwnedFd), String> {
-    let pair = nix::pty::openpty(None, None).map_err(|why| format!("opening a terminal: {why}"))?;
+    let pair = nix::pty::openpty(None, None).map_err(|error| format!("cannot open a terminal: {error}"))?;
     Ok((pair.master, pair.slave))
 }
 
-/// Tells the terminal its size from `{"Width":…,"Height":…}`.
+/// Sets the window size from `{"Width":…,"Height":…}`.
 pub(super) fn resize(master: &OwnedFd, text: &[u8]) {
     let Ok(size) = serde_json::from_slice::<serde_json::Value>(text) else { return };
     let side =
@@ -26,42 +26,43 @@ pub(super) fn resize(master: &OwnedFd, text: &[u8]) {
     }
 }
 
-/// Where a runtime hands over the master of the terminal it made inside the container.
-pub(super) struct Listener {
+/// The console socket, on which the runtime sends the master of the container's terminal.
+pub(super) struct ConsoleSocket {
     pub(super) path: PathBuf,
     listener: UnixListener,
 }
 
-impl Listener {
+impl ConsoleSocket {
     pub(super) fn open(dir: &Path) -> Result<Self, String> {
-        let words = |why: std::io::Error| format!("listening for a terminal: {why}");
+        let failed = |error: std::io::Error| format!("cannot listen on the console socket: {error}");
         let path = dir.join("console.sock");
         let _ = std::fs::remove_file(&path);
         // A socket's path has at most 107 bytes, so it is named through the open directory.
-        let open = std::fs::File::open(dir).map_err(words)?;
-        let listener = UnixListener::bind(format!("/proc/self/fd/{}/console.sock", open.as_raw_fd())).map_err(words)?;
+        let open = std::fs::File::open(dir).map_err(failed)?;
+        let listener =
+            UnixListener::bind(format!("/proc/self/fd/{}/console.sock", open.as_raw_fd())).map_err(failed)?;
         Ok(Self { path, listener })
     }
 
     pub(super) fn receive(self) -> Result<OwnedFd, String> {
-        let words = |why: &dyn std::fmt::Display| format!("receiving a terminal: {why}");
-        self.listener.set_nonblocking(true).map_err(|why| words(&why))?;
+        let failed = |error: &dyn std::fmt::Display| format!("cannot receive a terminal: {error}");
+        self.listener.set_nonblocking(true).map_err(|error| failed(&error))?;
         // The container has connected before its start returned; if not, it never will.
-        let (stream, _) = self.listener.accept().map_err(|why| words(&why))?;
+        let (stream, _) = self.listener.accept().map_err(|error| failed(&error))?;
         let _ = std::fs::remove_file(&self.path);
         let mut bytes = [0; 4096];
         let mut parts = [IoSliceMut::new(&mut bytes)];
         let mut space = nix::cmsg_space!([RawFd; 1]);
         let message = recvmsg::<()>(stream.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)
-            .map_err(|why| words(&why))?;
-        for control in message.cmsgs().map_err(|why| words(&why))? {
+            .map_err(|error| failed(&error))?;
+        for control in message.cmsgs().map_err(|error| failed(&error))? {
             if let ControlMessageOwned::ScmRights(fds) = control
                 && let Some(fd) = fds.first()
             {
-                // SAFETY: the kernel has just made this descriptor for us alone.
+                // SAFETY: the descriptor is new and has no other owner.
                 return Ok(unsafe { OwnedFd::from_raw_fd(*fd) });
             }
         }
-        Err(words(&"the message holds none"))
+        Err(failed(&"the message has no file descriptor"))
     }
 }

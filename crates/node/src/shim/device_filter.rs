@@ -5,8 +5,8 @@ use std::fs::File;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::path::Path;
 
-/// Character devices that every container may open: major and minor number, and all of a major number without a minor one.
-const USUAL: [(i32, Option<i32>); 10] = [
+/// Character devices that every container may open: major and minor number (`None`: any).
+const DEFAULT_DEVICES: [(i32, Option<i32>); 10] = [
     (1, Some(3)),    // null
     (1, Some(5)),    // zero
     (1, Some(7)),    // full
@@ -24,7 +24,7 @@ const PROG_LOAD: libc::c_int = 5;
 const PROG_ATTACH: libc::c_int = 8;
 const PROG_TYPE_CGROUP_DEVICE: u32 = 15;
 const ATTACH_TYPE_CGROUP_DEVICE: u32 = 6;
-/// Programs of the cgroups above are asked too.
+/// Programs of ancestor cgroups run too.
 const ALLOW_MULTI: u32 = 2;
 const ACCESS_MKNOD: i32 = 1;
 const TYPE_CHARACTER: i32 = 2;
@@ -45,7 +45,7 @@ struct Instruction {
     code: u8,
     /// The destination in the low half, the source in the high one.
     registers: u8,
-    /// Of memory, or of the instruction to jump to.
+    /// A memory offset or a jump distance.
     offset: i16,
     value: i32,
 }
@@ -71,12 +71,12 @@ struct AttachAttributes {
     flags: u32,
 }
 
-/// Denies the processes of `cgroup` every device but the usual ones.
+/// Denies the processes of `cgroup` all devices except the default ones.
 ///
 /// # Errors
-/// In words, if the kernel takes no such program: then nothing is denied.
+/// If the kernel rejects the program. Nothing is denied then.
 pub(super) fn attach(cgroup: &Path) -> Result<(), String> {
-    let failed = |why: std::io::Error| format!("restricting the devices of {}: {why}", cgroup.display());
+    let failed = |error: std::io::Error| format!("cannot restrict the devices of {}: {error}", cgroup.display());
     let target = File::open(cgroup).map_err(failed)?;
     let program = program();
     let load = LoadAttributes {
@@ -92,7 +92,7 @@ pub(super) fn attach(cgroup: &Path) -> Result<(), String> {
     };
     // SAFETY: the attributes are those of this command, and the program they point to lives until the end of this function.
     let loaded = unsafe { bpf(PROG_LOAD, &load) }.map_err(failed)?;
-    // SAFETY: the kernel has made this descriptor for us alone.
+    // SAFETY: the descriptor is new and has no other owner.
     let loaded = unsafe { OwnedFd::from_raw_fd(loaded) };
     let attach = AttachAttributes {
         target: target.as_raw_fd().cast_unsigned(),
@@ -107,12 +107,13 @@ pub(super) fn attach(cgroup: &Path) -> Result<(), String> {
 /// # Safety
 /// `attributes` must have the layout that the kernel's `union bpf_attr` has for this command.
 unsafe fn bpf<T>(command: libc::c_int, attributes: &T) -> std::io::Result<i32> {
-    // SAFETY: the kernel reads as many bytes as it is told.
+    // SAFETY: the kernel reads only the given number of bytes.
     let answer = unsafe { libc::syscall(libc::SYS_bpf, command, std::ptr::from_ref(attributes), size_of::<T>()) };
     if answer < 0 { Err(std::io::Error::last_os_error()) } else { Ok(i32::try_from(answer).unwrap_or(i32::MAX)) }
 }
 
-/// Returns 1 for what is allowed. It is called with a `struct bpf_cgroup_dev_ctx`: access and type, major and minor number.
+/// The BPF program. It gets a `struct bpf_cgroup_dev_ctx` (access and type, major, minor) and returns 1 to allow the
+/// access.
 fn program() -> Vec<Instruction> {
     let step = |code, to: u8, from: u8, offset, value| Instruction { code, registers: from << 4 | to, offset, value };
     let end = |answer| [step(SET, 0, 0, 0, answer), step(EXIT, 0, 0, 0, 0)];
@@ -125,12 +126,12 @@ fn program() -> Vec<Instruction> {
         step(LOAD_WORD, major, context, 4, 0),
         step(LOAD_WORD, minor, context, 8, 0),
     ];
-    // A node may be made; to open it is another question.
+    // Always allow `mknod`; opening the device is checked separately.
     program.push(step(JUMP_IF_DIFFERENT, access, 0, 2, ACCESS_MKNOD));
     program.extend(end(1));
     program.push(step(JUMP_IF_EQUAL, kind, 0, 2, TYPE_CHARACTER));
     program.extend(end(0));
-    for (of_major, of_minor) in USUAL {
+    for (of_major, of_minor) in DEFAULT_DEVICES {
         program.push(step(JUMP_IF_DIFFERENT, major, 0, if of_minor.is_some() { 3 } else { 2 }, of_major));
         program.extend(of_minor.map(|number| step(JUMP_IF_DIFFERENT, minor, 0, 2, number)));
         program.extend(end(1));

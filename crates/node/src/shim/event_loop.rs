@@ -1,15 +1,15 @@
-//! The shim's one loop: waits on every pipe, socket and process of the pod at once, and moves bytes. It plans nothing.
+//! The shim's event loop: polls all pipes, sockets and processes of the pod, and copies bytes between them.
+use super::child::ChildProcess;
 use super::console;
 use super::engine;
-use super::log::Log;
+use super::log::LogWriter;
 use super::protocol::{
-    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, Reply, Request, STATE_FILE, SandboxRecord, StateRecord,
-    frame, take_frame,
+    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, STATE_FILE, SandboxRecord, ShimReply, ShimRequest,
+    StateRecord, frame, take_frame,
 };
-use super::session::{Purpose, Session};
-use super::started::Started;
+use super::session::{Session, SessionState};
 use crate::limits::{SHIM_REQUEST_MAX, STREAM_FRAME_MAX};
-use crate::runtime::End;
+use crate::runtime::ContainerExit;
 use link::message::ExecExit;
 use nix::errno::Errno;
 use nix::libc;
@@ -22,9 +22,9 @@ use std::os::fd::{AsFd, FromRawFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
-/// Bytes that wait for a slow reader before its process is no longer read.
+/// Bytes buffered for a slow reader before backpressure applies.
 const PENDING_MAX: usize = 256 * 1024;
-/// An attached reader that is this far behind is let go; a container never waits for one.
+/// An attached client that is this far behind is disconnected, so that it never blocks the container.
 const ATTACH_PENDING_MAX: usize = 4 * 1024 * 1024;
 /// Orphans are reaped at least this often, milliseconds.
 const TICK: u16 = 1_000;
@@ -40,41 +40,41 @@ enum Token {
 }
 
 enum Role {
-    Container { record: Box<ContainerRecord>, dir: PathBuf, log: Log, started: u64 },
+    Container { record: Box<ContainerRecord>, dir: PathBuf, log: LogWriter, started: u64 },
     Exec { session: u64 },
 }
 
-struct Child {
+struct TrackedChild {
     role: Role,
-    streams: Started,
-    handle: Option<OwnedFd>,
+    streams: ChildProcess,
+    pidfd: Option<OwnedFd>,
     to_stdin: Vec<u8>,
     close_stdin: bool,
 }
 
-pub(super) struct Reactor {
+pub(super) struct EventLoop {
     dir: PathBuf,
     record: SandboxRecord,
     listener: UnixListener,
     sessions: BTreeMap<u64, Session>,
-    children: BTreeMap<u64, Child>,
+    children: BTreeMap<u64, TrackedChild>,
     next: u64,
     ending: bool,
 }
 
-impl Reactor {
+impl EventLoop {
     pub(super) fn new(dir: PathBuf, record: SandboxRecord, listener: UnixListener) -> Self {
         Self { dir, record, listener, sessions: BTreeMap::new(), children: BTreeMap::new(), next: 1, ending: false }
     }
 
-    /// Until the pod is ended.
+    /// Runs until the sandbox is stopped.
     pub(super) fn run(mut self) -> Result<(), String> {
         loop {
             for (token, flags) in self.wait()? {
-                self.turn(token, flags);
+                self.handle_event(token, flags);
             }
             self.reap();
-            self.answer();
+            self.process_sessions();
             self.flush();
             if self.ending
                 && self.children.is_empty()
@@ -90,17 +90,17 @@ impl Reactor {
         let mut fds = vec![PollFd::new(self.listener.as_fd(), PollFlags::POLLIN)];
         for (key, session) in &self.sessions {
             let mut flags = PollFlags::empty();
-            flags.set(PollFlags::POLLIN, !session.ended && self.hungry(session));
+            flags.set(PollFlags::POLLIN, !session.ended && self.accepts_input(session));
             flags.set(PollFlags::POLLOUT, !session.output.is_empty());
             if !flags.is_empty() {
                 tokens.push(Token::Session(*key));
                 fds.push(PollFd::new(session.stream.as_fd(), flags));
             }
-            if let Purpose::Connecting { peer, .. } = &session.purpose {
+            if let SessionState::Connecting { peer, .. } = &session.state {
                 tokens.push(Token::Peer(*key));
                 fds.push(PollFd::new(peer.as_fd(), PollFlags::POLLOUT));
             }
-            if let Purpose::Forward { peer, to_peer, peer_ended, .. } = &session.purpose {
+            if let SessionState::Forward { peer, to_peer, peer_ended, .. } = &session.state {
                 let mut flags = PollFlags::empty();
                 flags.set(PollFlags::POLLIN, !peer_ended && session.output.len() < PENDING_MAX);
                 flags.set(PollFlags::POLLOUT, !to_peer.is_empty());
@@ -116,22 +116,22 @@ impl Reactor {
                 fds.push(PollFd::new(stdin.as_fd(), PollFlags::POLLOUT));
             }
             let slow = matches!(child.role, Role::Exec { session } if self.sessions.get(&session).is_some_and(|s| s.output.len() >= PENDING_MAX));
-            for (error, pipe) in [(false, &child.streams.stdout), (true, &child.streams.stderr)] {
+            for (is_stderr, pipe) in [(false, &child.streams.stdout), (true, &child.streams.stderr)] {
                 if let (Some(pipe), false) = (pipe, slow) {
                     let mut flags = PollFlags::POLLIN;
-                    flags.set(PollFlags::POLLOUT, !error && child.streams.tty && !child.to_stdin.is_empty());
-                    tokens.push(Token::Output(*key, error));
+                    flags.set(PollFlags::POLLOUT, !is_stderr && child.streams.tty && !child.to_stdin.is_empty());
+                    tokens.push(Token::Output(*key, is_stderr));
                     fds.push(PollFd::new(pipe.as_fd(), flags));
                 }
             }
-            if let Some(handle) = &child.handle {
+            if let Some(pidfd) = &child.pidfd {
                 tokens.push(Token::Exit);
-                fds.push(PollFd::new(handle.as_fd(), PollFlags::POLLIN));
+                fds.push(PollFd::new(pidfd.as_fd(), PollFlags::POLLIN));
             }
         }
         match poll(&mut fds, PollTimeout::from(TICK)) {
             Ok(_) | Err(Errno::EINTR) => {}
-            Err(why) => return Err(format!("waiting: {why}")),
+            Err(error) => return Err(format!("poll failed: {error}")),
         }
         let ready = tokens
             .into_iter()
@@ -140,29 +140,32 @@ impl Reactor {
         Ok(ready.collect())
     }
 
-    /// Whether there is room for more of the session's input.
-    fn hungry(&self, session: &Session) -> bool {
-        let room = |child: &u64| self.children.get(child).is_some_and(|child| child.to_stdin.len() < PENDING_MAX);
-        match &session.purpose {
-            Purpose::Exec { child } => room(child),
-            Purpose::Attach { container, .. } => self.child_of(container).is_some_and(|child| room(&child)),
-            Purpose::Connecting { .. } => session.input.len() < PENDING_MAX,
-            Purpose::Forward { to_peer, .. } => to_peer.len() < PENDING_MAX,
+    /// Whether more input of the session can be buffered.
+    fn accepts_input(&self, session: &Session) -> bool {
+        let has_capacity =
+            |child: &u64| self.children.get(child).is_some_and(|child| child.to_stdin.len() < PENDING_MAX);
+        match &session.state {
+            SessionState::Exec { child } => has_capacity(child),
+            SessionState::Attach { container, .. } => {
+                self.child_of(container).is_some_and(|child| has_capacity(&child))
+            }
+            SessionState::Connecting { .. } => session.input.len() < PENDING_MAX,
+            SessionState::Forward { to_peer, .. } => to_peer.len() < PENDING_MAX,
             _ => true,
         }
     }
 
-    fn turn(&mut self, token: Token, flags: PollFlags) {
+    fn handle_event(&mut self, token: Token, flags: PollFlags) {
         match token {
             Token::Listener => self.accept(),
             Token::Session(key) => self.read_session(key, flags),
-            Token::Peer(key) => self.turn_peer(key),
+            Token::Peer(key) => self.handle_peer(key),
             Token::Stdin(key) => self.write_stdin(key),
-            Token::Output(key, error) => {
+            Token::Output(key, is_stderr) => {
                 if flags.contains(PollFlags::POLLOUT) {
                     self.write_stdin(key);
                 }
-                self.read_output(key, error);
+                self.read_output(key, is_stderr);
             }
             Token::Exit => {}
         }
@@ -186,56 +189,59 @@ impl Reactor {
         match session.stream.read(&mut buffer) {
             Ok(0) => session.ended = true,
             Ok(count) => session.input.extend_from_slice(&buffer[..count]),
-            Err(why) if matches!(why.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(_) => session.broken = true,
         }
     }
 
-    /// Acts on what sessions have said.
-    fn answer(&mut self) {
+    /// Handles the buffered input of all sessions, and closes finished ones.
+    fn process_sessions(&mut self) {
         let keys: Vec<u64> = self.sessions.keys().copied().collect();
         for key in keys {
             let Some(mut session) = self.sessions.remove(&key) else { continue };
-            match &mut session.purpose {
-                Purpose::Asking => self.ask(key, &mut session),
-                Purpose::Exec { child } => {
+            match &mut session.state {
+                SessionState::AwaitingRequest => self.read_request(key, &mut session),
+                SessionState::Exec { child } => {
                     let child = *child;
-                    self.channels(&mut session, child, true);
+                    self.forward_frames(&mut session, child, true);
                 }
-                Purpose::Attach { container, stdin } => {
+                SessionState::Attach { container, stdin } => {
                     let (container, stdin) = (container.clone(), *stdin);
                     if let Some(child) = self.child_of(&container) {
-                        self.channels(&mut session, child, stdin);
+                        self.forward_frames(&mut session, child, stdin);
                     }
                 }
-                Purpose::Forward { to_peer, peer_ended, .. } => {
+                SessionState::Forward { to_peer, peer_ended, .. } => {
                     to_peer.append(&mut session.input);
                     if *peer_ended && session.output.is_empty() {
-                        session.purpose = Purpose::Leaving;
+                        session.state = SessionState::Closing;
                     }
                 }
-                Purpose::Connecting { until, port, .. } => {
+                SessionState::Connecting { until, port, .. } => {
                     if rt::now() >= *until {
-                        let reply = Reply::Failed(format!("connecting to port {port} in the pod: nobody answers"));
-                        session.purpose = Purpose::Leaving;
-                        session.say(&reply);
+                        let reply = ShimReply::Failed(format!("cannot connect to port {port} in the pod: timed out"));
+                        session.state = SessionState::Closing;
+                        session.send(&reply);
                     }
                 }
-                Purpose::Events | Purpose::Leaving => session.input.clear(),
+                SessionState::Events | SessionState::Closing => session.input.clear(),
             }
             self.sessions.insert(key, session);
         }
-        let gone = |session: &Session| match session.purpose {
+        let is_finished = |session: &Session| match session.state {
             _ if session.broken => true,
-            Purpose::Leaving => session.output.is_empty(),
-            Purpose::Asking | Purpose::Events | Purpose::Attach { .. } | Purpose::Connecting { .. } => session.ended,
-            Purpose::Exec { .. } | Purpose::Forward { .. } => false,
+            SessionState::Closing => session.output.is_empty(),
+            SessionState::AwaitingRequest
+            | SessionState::Events
+            | SessionState::Attach { .. }
+            | SessionState::Connecting { .. } => session.ended,
+            SessionState::Exec { .. } | SessionState::Forward { .. } => false,
         };
         let leaving: Vec<u64> =
-            self.sessions.iter().filter(|(_, session)| gone(session)).map(|(key, _)| *key).collect();
+            self.sessions.iter().filter(|(_, session)| is_finished(session)).map(|(key, _)| *key).collect();
         for key in leaving {
             self.sessions.remove(&key);
-            // An exec whose reader is gone has nobody to run for.
+            // Kill an exec whose client has disconnected.
             for child in
                 self.children.values().filter(|child| matches!(child.role, Role::Exec { session } if session == key))
             {
@@ -244,7 +250,7 @@ impl Reactor {
         }
     }
 
-    fn ask(&mut self, key: u64, session: &mut Session) {
+    fn read_request(&mut self, key: u64, session: &mut Session) {
         let Some(end) = session.input.iter().position(|byte| *byte == b'\n') else {
             session.broken |= session.input.len() > SHIM_REQUEST_MAX;
             return;
@@ -252,68 +258,71 @@ impl Reactor {
         let rest = session.input.split_off(end + 1);
         let line = std::mem::replace(&mut session.input, rest);
         let reply = match serde_json::from_slice(&line) {
-            Ok(Request::Forward { port }) => match session.connect(port) {
-                // The reply follows when it is known.
+            Ok(ShimRequest::Forward { port }) => match session.connect(port) {
+                // The reply is sent when the connection attempt completes.
                 Ok(()) => return,
-                Err(why) => Reply::Failed(why),
+                Err(error) => ShimReply::Failed(error),
             },
-            Ok(request) => self.request(key, session, request),
-            Err(why) => Reply::Failed(format!("a request that cannot be read: {why}")),
+            Ok(request) => self.handle_request(key, session, request),
+            Err(error) => ShimReply::Failed(format!("invalid request: {error}")),
         };
-        session.say(&reply);
-        let stays = matches!(session.purpose, Purpose::Exec { .. } | Purpose::Attach { .. } | Purpose::Events);
-        if !stays && reply != Reply::Done {
-            session.purpose = Purpose::Leaving;
+        session.send(&reply);
+        let stays =
+            matches!(session.state, SessionState::Exec { .. } | SessionState::Attach { .. } | SessionState::Events);
+        if !stays && reply != ShimReply::Done {
+            session.state = SessionState::Closing;
         }
     }
 
-    fn request(&mut self, key: u64, session: &mut Session, request: Request) -> Reply {
+    fn handle_request(&mut self, key: u64, session: &mut Session, request: ShimRequest) -> ShimReply {
         match request {
-            Request::Start { id } => self.start(&id),
-            Request::Signal { id, signal } => self.signal(&id, signal),
-            Request::Exec { id, exec } => {
+            ShimRequest::Start { id } => self.start(&id),
+            ShimRequest::Signal { id, signal } => self.signal(&id, signal),
+            ShimRequest::Exec { id, exec } => {
                 let Some((record, dir)) = self.running(&id) else {
-                    return Reply::State(format!("container {id} does not run"));
+                    return ShimReply::State(format!("container {id} is not running"));
                 };
                 match engine::exec(self.record.engine, &dir, &record, &exec) {
                     Ok(streams) => {
                         let child = self.adopt(Role::Exec { session: key }, streams);
-                        session.purpose = Purpose::Exec { child };
-                        Reply::Done
+                        session.state = SessionState::Exec { child };
+                        ShimReply::Done
                     }
-                    Err(why) => Reply::Failed(why),
+                    Err(error) => ShimReply::Failed(error),
                 }
             }
-            Request::Attach { id, stdin } => {
+            ShimRequest::Attach { id, stdin } => {
                 if self.running(&id).is_none() {
-                    return Reply::State(format!("container {id} does not run"));
+                    return ShimReply::State(format!("container {id} is not running"));
                 }
-                session.purpose = Purpose::Attach { container: id, stdin };
-                Reply::Done
+                session.state = SessionState::Attach { container: id, stdin };
+                ShimReply::Done
             }
-            Request::Forward { port } => Reply::Failed(format!("port {port} is connected to elsewhere")),
-            Request::Events => {
-                session.purpose = Purpose::Events;
-                Reply::Done
+            ShimRequest::Forward { port } => {
+                ShimReply::Failed(format!("internal error: the request to forward port {port} was not handled"))
             }
-            Request::Discard { id } => {
+            ShimRequest::Events => {
+                session.state = SessionState::Events;
+                ShimReply::Done
+            }
+            ShimRequest::Discard { id } => {
                 if self.running(&id).is_some() {
-                    return Reply::State(format!("container {id} still runs"));
+                    return ShimReply::State(format!("container {id} is still running"));
                 }
-                engine::discard(self.record.engine, &self.place(&id));
-                Reply::Done
+                engine::discard(self.record.engine, &self.container_dir(&id));
+                ShimReply::Done
             }
-            Request::End => {
+            ShimRequest::End => {
                 self.ending = true;
                 for child in self.children.values() {
-                    end(child.streams.pid, libc::SIGKILL, self.record.engine);
+                    send_signal(child.streams.pid, libc::SIGKILL, self.record.engine);
                 }
-                Reply::Done
+                ShimReply::Done
             }
         }
     }
 
-    fn place(&self, id: &str) -> PathBuf {
+    fn container_dir(&self, id: &str) -> PathBuf {
         self.dir.join(CONTAINERS).join(id)
     }
 
@@ -331,67 +340,76 @@ impl Reactor {
         }
     }
 
-    fn start(&mut self, id: &str) -> Reply {
-        let dir = self.place(id);
+    fn start(&mut self, id: &str) -> ShimReply {
+        let dir = self.container_dir(id);
         if self.ending {
-            return Reply::State("the pod is ending".into());
+            return ShimReply::State("the sandbox is stopping".into());
         }
         let record: ContainerRecord = match protocol::read_file(&dir.join(CONTAINER_FILE)) {
             Ok(record) => record,
-            Err(why) => return Reply::NotFound(format!("container {id}: {why}")),
+            Err(error) => return ShimReply::NotFound(format!("container {id}: {error}")),
         };
         if dir.join(STATE_FILE).exists() {
-            return Reply::State(format!("container {id} was started before"));
+            return ShimReply::State(format!("container {id} was already started"));
         }
         let started = rt::wall();
-        let streams = Log::open(&record.log)
-            .map_err(|why| format!("its log cannot be written: {why}"))
+        let streams = LogWriter::open(&record.log)
+            .map_err(|error| format!("cannot open the container's log: {error}"))
             .and_then(|log| engine::start(self.record.engine, &dir, &record).map(|streams| (log, streams)));
         match streams {
             Ok((log, streams)) => {
-                let state = StateRecord { pid: streams.pid, ticks: protocol::ticks(streams.pid), started, end: None };
+                let state =
+                    StateRecord { pid: streams.pid, ticks: protocol::start_ticks(streams.pid), started, end: None };
                 let written = protocol::write_file(&dir.join(STATE_FILE), &state);
                 self.adopt(Role::Container { record: Box::new(record), dir, log, started }, streams);
-                self.changed(id);
-                written
-                    .map_or_else(|why| Reply::Failed(format!("keeping the container's state: {why}")), |()| Reply::Done)
+                self.notify_change(id);
+                written.map_or_else(
+                    |error| ShimReply::Failed(format!("cannot save the container's state: {error}")),
+                    |()| ShimReply::Done,
+                )
             }
-            Err(why) => {
-                engine::ended(self.record.engine, &dir, &record);
-                let end =
-                    End { code: 128, signal: 0, reason: "StartError".into(), message: why.clone(), finished: started };
+            Err(error) => {
+                engine::clean_up(self.record.engine, &dir, &record);
+                let end = ContainerExit {
+                    code: 128,
+                    signal: 0,
+                    reason: "StartError".into(),
+                    message: error.clone(),
+                    finished: started,
+                };
                 let _ = protocol::write_file(
                     &dir.join(STATE_FILE),
                     &StateRecord { started, end: Some(end), ..StateRecord::default() },
                 );
-                self.changed(id);
-                Reply::Failed(why)
+                self.notify_change(id);
+                ShimReply::Failed(error)
             }
         }
     }
 
-    fn signal(&self, id: &str, signal: i32) -> Reply {
+    fn signal(&self, id: &str, signal: i32) -> ShimReply {
         match self.child_of(id).and_then(|key| self.children.get(&key)) {
             Some(child) => {
-                end(child.streams.pid, signal, self.record.engine);
-                Reply::Done
+                send_signal(child.streams.pid, signal, self.record.engine);
+                ShimReply::Done
             }
-            None => Reply::State(format!("container {id} does not run")),
+            None => ShimReply::State(format!("container {id} is not running")),
         }
     }
 
-    fn adopt(&mut self, role: Role, streams: Started) -> u64 {
+    fn adopt(&mut self, role: Role, streams: ChildProcess) -> u64 {
         for pipe in [&streams.stdin, &streams.stdout, &streams.stderr].into_iter().flatten() {
             let _ = nix::fcntl::fcntl(pipe, nix::fcntl::FcntlArg::F_SETFL(nix::fcntl::OFlag::O_NONBLOCK));
         }
-        let handle = handle(streams.pid);
-        self.children.insert(self.next, Child { role, streams, handle, to_stdin: Vec::new(), close_stdin: false });
+        let pidfd = open_pidfd(streams.pid);
+        self.children
+            .insert(self.next, TrackedChild { role, streams, pidfd, to_stdin: Vec::new(), close_stdin: false });
         self.next += 1;
         self.next - 1
     }
 
-    /// Takes frames from a session to a process.
-    fn channels(&mut self, session: &mut Session, key: u64, stdin: bool) {
+    /// Passes the session's frames to the process.
+    fn forward_frames(&mut self, session: &mut Session, key: u64, stdin: bool) {
         let Some(child) = self.children.get_mut(&key) else { return };
         loop {
             match take_frame(&mut session.input) {
@@ -402,7 +420,7 @@ impl Reactor {
                     }
                 }
                 Ok(Some((255, _))) if stdin => {
-                    child.close_stdin |= matches!(child.role, Role::Exec { .. }) || once(child)
+                    child.close_stdin |= matches!(child.role, Role::Exec { .. }) || stdin_once(child)
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => break,
@@ -412,7 +430,7 @@ impl Reactor {
                 }
             }
         }
-        child.close_stdin |= session.ended && stdin && (matches!(child.role, Role::Exec { .. }) || once(child));
+        child.close_stdin |= session.ended && stdin && (matches!(child.role, Role::Exec { .. }) || stdin_once(child));
         self.write_stdin(key);
     }
 
@@ -420,7 +438,7 @@ impl Reactor {
         let Some(child) = self.children.get_mut(&key) else { return };
         let pipe = if child.streams.tty { &child.streams.stdout } else { &child.streams.stdin };
         if pipe.is_none() {
-            // Nobody will ever read it.
+            // Stdin is closed, so discard the input.
             child.to_stdin.clear();
         }
         if let (Some(pipe), false) = (pipe, child.to_stdin.is_empty()) {
@@ -438,31 +456,31 @@ impl Reactor {
         }
     }
 
-    /// Reads once; how much, 0 if there is nothing more for now.
-    fn read_output(&mut self, key: u64, error: bool) -> usize {
+    /// Reads once and returns the number of bytes; 0 if none are available.
+    fn read_output(&mut self, key: u64, is_stderr: bool) -> usize {
         let Some(child) = self.children.get_mut(&key) else { return 0 };
-        let pipe = if error { &mut child.streams.stderr } else { &mut child.streams.stdout };
+        let pipe = if is_stderr { &mut child.streams.stderr } else { &mut child.streams.stdout };
         let mut buffer = [0; STREAM_FRAME_MAX / 4];
         let count = match pipe.as_ref().map(|pipe| nix::unistd::read(pipe, &mut buffer)) {
             None | Some(Err(Errno::EAGAIN | Errno::EINTR)) => return 0,
-            // EIO is how a terminal says that nobody holds its other end.
+            // A terminal returns EIO when its other end is closed.
             Some(Ok(0) | Err(_)) => {
                 *pipe = None;
                 if let Role::Container { log, .. } = &mut child.role {
-                    let _ = log.end(error);
+                    let _ = log.end(is_stderr);
                 }
                 return 0;
             }
             Some(Ok(count)) => count,
         };
-        let channel = if error { 2 } else { 1 };
+        let channel = if is_stderr { 2 } else { 1 };
         let bytes = &buffer[..count];
         match &mut child.role {
             Role::Container { log, record, .. } => {
-                // A full disk must not end the container; what cannot be written is lost.
-                let _ = log.take(error, bytes);
+                // Drop output that cannot be written: a full disk must not stop the container.
+                let _ = log.take(is_stderr, bytes);
                 for session in self.sessions.values_mut() {
-                    if matches!(&session.purpose, Purpose::Attach { container, .. } if *container == record.id) {
+                    if matches!(&session.state, SessionState::Attach { container, .. } if *container == record.id) {
                         session.output.extend_from_slice(&frame(channel, bytes));
                         session.broken |= session.output.len() > ATTACH_PENDING_MAX;
                     }
@@ -477,40 +495,42 @@ impl Reactor {
         count
     }
 
-    /// Reads what an ended process left in its pipe: no more than the pipe holds, for what it started may write on for ever.
-    fn drain(&mut self, key: u64, error: bool) {
+    /// Reads the remaining output of an exited process, up to the pipe's capacity, because its children could write
+    /// forever.
+    fn drain(&mut self, key: u64, is_stderr: bool) {
         let streams = self.children.get(&key).map(|child| &child.streams);
-        let pipe = streams.and_then(|streams| if error { streams.stderr.as_ref() } else { streams.stdout.as_ref() });
+        let pipe =
+            streams.and_then(|streams| if is_stderr { streams.stderr.as_ref() } else { streams.stdout.as_ref() });
         let holds = pipe.and_then(|pipe| nix::fcntl::fcntl(pipe, nix::fcntl::FcntlArg::F_GETPIPE_SZ).ok());
-        // A terminal is no pipe; it holds less than a pipe does by default.
+        // A terminal has no pipe size; its buffer is smaller than a default pipe's.
         let mut left = holds.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(64 * 1024);
         while left > 0 {
-            match self.read_output(key, error) {
+            match self.read_output(key, is_stderr) {
                 0 => return,
                 count => left = left.saturating_sub(count),
             }
         }
     }
 
-    fn turn_peer(&mut self, key: u64) {
+    fn handle_peer(&mut self, key: u64) {
         let Some(session) = self.sessions.get_mut(&key) else { return };
         session.connected();
-        let Purpose::Forward { peer, to_peer, peer_ended, .. } = &mut session.purpose else { return };
+        let SessionState::Forward { peer, to_peer, peer_ended, .. } = &mut session.state else { return };
         let mut buffer = [0; 16 * 1024];
         match peer.read(&mut buffer) {
             Ok(0) => *peer_ended = true,
             Ok(count) => session.output.extend_from_slice(&buffer[..count]),
-            Err(why) if matches!(why.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(_) => *peer_ended = true,
         }
         match peer.write(to_peer) {
             Ok(count) => _ = to_peer.drain(..count),
-            Err(why) if matches!(why.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(_) => session.broken = true,
         }
     }
 
-    /// Learns who has ended, and finishes with them.
+    /// Reaps exited children and records their exit.
     fn reap(&mut self) {
         loop {
             let (pid, code, signal) = match waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG)) {
@@ -524,10 +544,10 @@ impl Reactor {
             else {
                 continue;
             };
-            if matches!(self.children.get(&key), Some(Child { role: Role::Container { .. }, .. }))
+            if matches!(self.children.get(&key), Some(TrackedChild { role: Role::Container { .. }, .. }))
                 && self.record.engine == Engine::Process
             {
-                // What the first process left of its session goes with it, as a PID namespace would see to.
+                // Kill the remaining processes, as a PID namespace would.
                 let _ = nix::sys::signal::killpg(pid, nix::sys::signal::Signal::SIGKILL);
             }
             self.drain(key, false);
@@ -538,46 +558,47 @@ impl Reactor {
         }
     }
 
-    fn finish(&mut self, child: Child, code: i32, signal: i32) {
+    fn finish(&mut self, child: TrackedChild, code: i32, signal: i32) {
         match child.role {
             Role::Exec { session } => {
                 if let Some(session) = self.sessions.get_mut(&session) {
                     let exit = serde_json::to_vec(&ExecExit { code, error: String::new() }).unwrap_or_default();
                     session.output.extend_from_slice(&frame(3, &exit));
-                    session.purpose = Purpose::Leaving;
+                    session.state = SessionState::Closing;
                 }
             }
             Role::Container { record, dir, mut log, started } => {
                 let _ = log.end(false);
                 let _ = log.end(true);
-                let starved = engine::ended(self.record.engine, &dir, &record);
-                let reason = if starved {
+                let oom_killed = engine::clean_up(self.record.engine, &dir, &record);
+                let reason = if oom_killed {
                     "OOMKilled"
                 } else if code == 0 {
                     "Completed"
                 } else {
                     "Error"
                 };
-                let end = End { code, signal, reason: reason.into(), message: String::new(), finished: rt::wall() };
+                let end =
+                    ContainerExit { code, signal, reason: reason.into(), message: String::new(), finished: rt::wall() };
                 let _ = protocol::write_file(
                     &dir.join(STATE_FILE),
                     &StateRecord { started, end: Some(end), ..StateRecord::default() },
                 );
                 let exit = serde_json::to_vec(&ExecExit { code, error: String::new() }).unwrap_or_default();
                 for session in self.sessions.values_mut() {
-                    if matches!(&session.purpose, Purpose::Attach { container, .. } if *container == record.id) {
+                    if matches!(&session.state, SessionState::Attach { container, .. } if *container == record.id) {
                         session.output.extend_from_slice(&frame(3, &exit));
-                        session.purpose = Purpose::Leaving;
+                        session.state = SessionState::Closing;
                     }
                 }
-                self.changed(&record.id);
+                self.notify_change(&record.id);
             }
         }
     }
 
-    fn changed(&mut self, id: &str) {
-        for session in self.sessions.values_mut().filter(|session| matches!(session.purpose, Purpose::Events)) {
-            session.say(&id);
+    fn notify_change(&mut self, id: &str) {
+        for session in self.sessions.values_mut().filter(|session| matches!(session.state, SessionState::Events)) {
+            session.send(&id);
         }
     }
 
@@ -586,8 +607,8 @@ impl Reactor {
             while !session.output.is_empty() {
                 match session.stream.write(&session.output) {
                     Ok(count) => _ = session.output.drain(..count),
-                    Err(why) if why.kind() == ErrorKind::Interrupted => {}
-                    Err(why) if why.kind() == ErrorKind::WouldBlock => break,
+                    Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                     Err(_) => {
                         session.broken = true;
                         session.output.clear();
@@ -595,13 +616,13 @@ impl Reactor {
                 }
             }
             let ended = session.ended;
-            if let Purpose::Forward { peer, to_peer, we_ended, .. } = &mut session.purpose {
+            if let SessionState::Forward { peer, to_peer, shutdown_sent, .. } = &mut session.state {
                 if !to_peer.is_empty() {
                     if let Ok(count) = peer.write(to_peer) {
                         to_peer.drain(..count);
                     }
-                } else if ended && !*we_ended {
-                    *we_ended = true;
+                } else if ended && !*shutdown_sent {
+                    *shutdown_sent = true;
                     let _ = peer.shutdown(std::net::Shutdown::Write);
                 }
             }
@@ -609,21 +630,21 @@ impl Reactor {
     }
 }
 
-fn once(child: &Child) -> bool {
+fn stdin_once(child: &TrackedChild) -> bool {
     matches!(&child.role, Role::Container { record, .. } if record.spec.stdin_once)
 }
 
-/// A descriptor that becomes readable when the process ends; without one the tick finds out.
-fn handle(pid: i32) -> Option<OwnedFd> {
+/// Opens a pidfd, which becomes readable when the process exits. Without one, the next tick detects the exit.
+fn open_pidfd(pid: i32) -> Option<OwnedFd> {
     // SAFETY: pidfd_open takes a pid and flags and returns a new descriptor or -1.
     let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
-    // SAFETY: the descriptor was just made for us alone.
+    // SAFETY: the descriptor is new and has no other owner.
     i32::try_from(fd).ok().filter(|fd| *fd >= 0).map(|fd| unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Signals a container's first process; of plain processes the whole session, for they have no namespace to fall with.
-fn end(pid: i32, signal: i32, engine: Engine) {
+/// Signals a container's first process. The process engine has no PID namespace, so it signals the process group.
+fn send_signal(pid: i32, signal: i32, engine: Engine) {
     let target = if engine == Engine::Process { -pid } else { pid };
-    // SAFETY: kill(2) takes two numbers. `nix` knows no signals of real time.
+    // SAFETY: kill(2) takes only integers. `nix` does not support real-time signals.
     unsafe { libc::kill(target, signal) };
 }

@@ -1,4 +1,5 @@
-//! A container's log file in the CRI's format: `STAMP stdout F text`; pieces of a long line, and a last line without an end, are tagged `P`. Rotated by size.
+//! Writes a container's log in the CRI format, `TIMESTAMP stdout F text`, and rotates it by size. Parts of a long line
+//! and an unterminated last line are tagged `P`.
 use crate::limits::{LOG_FILE_MAX, LOG_LINE_MAX};
 use crate::runtime::container_log;
 use api::revision::Millis;
@@ -6,7 +7,7 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-pub(super) struct Log {
+pub(super) struct LogWriter {
     path: PathBuf,
     file: File,
     written: u64,
@@ -14,7 +15,7 @@ pub(super) struct Log {
     partial: [Vec<u8>; 2],
 }
 
-impl Log {
+impl LogWriter {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         if let Some(parent) = path.parent() {
             std::fs::create_dir_all(parent)?;
@@ -24,35 +25,35 @@ impl Log {
         Ok(Self { path: path.to_owned(), file, written, partial: [Vec::new(), Vec::new()] })
     }
 
-    /// Takes what the container wrote. `error`: to standard error.
-    pub(super) fn take(&mut self, error: bool, bytes: &[u8]) -> io::Result<()> {
-        let side = usize::from(error);
+    /// Appends output of the container.
+    pub(super) fn take(&mut self, is_stderr: bool, bytes: &[u8]) -> io::Result<()> {
+        let side = usize::from(is_stderr);
         let mut out = Vec::new();
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             let partial = &mut self.partial[side];
             partial.extend_from_slice(piece);
             if partial.last() == Some(&b'\n') {
                 partial.pop();
-                render(error, true, partial, &mut out);
+                render(is_stderr, true, partial, &mut out);
                 partial.clear();
             }
             while partial.len() >= LOG_LINE_MAX {
                 let rest = partial.split_off(LOG_LINE_MAX);
-                render(error, false, partial, &mut out);
+                render(is_stderr, false, partial, &mut out);
                 *partial = rest;
             }
         }
         self.write(&out)
     }
 
-    /// The stream has ended: what stands without a line's end is written as a piece, so that readers add no end either.
-    pub(super) fn end(&mut self, error: bool) -> io::Result<()> {
-        let partial = std::mem::take(&mut self.partial[usize::from(error)]);
+    /// Writes an unterminated last line as a partial record, so that readers add no newline.
+    pub(super) fn end(&mut self, is_stderr: bool) -> io::Result<()> {
+        let partial = std::mem::take(&mut self.partial[usize::from(is_stderr)]);
         if partial.is_empty() {
             return Ok(());
         }
         let mut out = Vec::new();
-        render(error, false, &partial, &mut out);
+        render(is_stderr, false, &partial, &mut out);
         self.write(&out)
     }
 
@@ -71,16 +72,16 @@ impl Log {
     }
 }
 
-fn render(error: bool, full: bool, line: &[u8], out: &mut Vec<u8>) {
+fn render(is_stderr: bool, full: bool, line: &[u8], out: &mut Vec<u8>) {
     let now = rt::wall();
     let stamp = Millis(now).rfc3339();
-    // The format asks for nanoseconds; the clock of the seam has milliseconds.
+    // The format has nanoseconds, but `rt` gives milliseconds.
     let _ = write!(
         out,
         "{}.{:03}000000Z {} {} ",
         &stamp[..19],
         now % 1_000,
-        if error { "stderr" } else { "stdout" },
+        if is_stderr { "stderr" } else { "stdout" },
         if full { "F" } else { "P" }
     );
     out.extend_from_slice(line);
@@ -95,7 +96,7 @@ mod tests {
     fn lines_are_stamped_and_long_ones_cut() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("a/0.log");
-        let mut log = Log::open(&path).expect("opens");
+        let mut log = LogWriter::open(&path).expect("opens");
         log.take(false, b"one\ntw").expect("writes");
         log.take(true, b"oops\n").expect("writes");
         log.take(false, b"o\n").expect("writes");

@@ -1,12 +1,12 @@
-//! OCI containers by libcontainer: the pod's namespaces, the overlay root, create and start, exec, and what is left at the end.
-//! It runs in the shim's single thread, because libcontainer forks and changes directory.
-use super::filtered::Filtered;
+//! Runs OCI containers with libcontainer: pod namespaces, overlay root, start, exec and cleanup. It needs the shim's
+//! single thread, because libcontainer forks and changes the working directory.
+use super::child::ChildProcess;
+use super::exec_seccomp::SeccompExecutor;
 use super::protocol::{ContainerRecord, SandboxRecord, write_private};
-use super::started::Started;
 use super::{console, device_filter, pause, propagation, working_directory};
 use crate::runtime::ExecSpec;
 use crate::runtime::cgroup::{self, CGROUPS, unified};
-use crate::runtime::oci::PROCESSES;
+use crate::runtime::oci::PID_NAMESPACE_FILE;
 use libcontainer::container::Container;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
@@ -19,41 +19,42 @@ use std::sync::OnceLock;
 
 /// Where libcontainer keeps its own state, beside the containers.
 const STATE: &str = "oci";
-/// The mount namespace from which the shim came: the machine's.
-static MACHINE: OnceLock<std::fs::File> = OnceLock::new();
+/// The host's mount namespace.
+static HOST_MOUNT_NAMESPACE: OnceLock<std::fs::File> = OnceLock::new();
 
 /// Moves the shim into the pod's namespaces: what is started from here inherits network, host name, IPC and mounts.
 pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), String> {
-    let words = |what: &'static str| move |why: nix::Error| format!("{what}: {why}");
+    let context = |what: &'static str| move |error: nix::Error| format!("{what}: {error}");
     if let Some(netns) = &record.netns {
-        let file = std::fs::File::open(netns).map_err(|why| format!("opening the pod's network namespace: {why}"))?;
-        setns(file, CloneFlags::CLONE_NEWNET).map_err(words("entering the pod's network namespace"))?;
+        let file =
+            std::fs::File::open(netns).map_err(|error| format!("cannot open the pod's network namespace: {error}"))?;
+        setns(file, CloneFlags::CLONE_NEWNET).map_err(context("cannot enter the pod's network namespace"))?;
     }
     if !record.spec.host_network {
-        unshare(CloneFlags::CLONE_NEWUTS).map_err(words("making a host name of the pod's own"))?;
-        nix::unistd::sethostname(&record.spec.hostname).map_err(words("setting the pod's host name"))?;
+        unshare(CloneFlags::CLONE_NEWUTS).map_err(context("cannot create the pod's UTS namespace"))?;
+        nix::unistd::sethostname(&record.spec.hostname).map_err(context("cannot set the pod's host name"))?;
     }
     if !record.spec.host_ipc {
-        unshare(CloneFlags::CLONE_NEWIPC).map_err(words("making the pod's IPC namespace"))?;
+        unshare(CloneFlags::CLONE_NEWIPC).map_err(context("cannot create the pod's IPC namespace"))?;
     }
-    let machine =
-        std::fs::File::open("/proc/self/ns/mnt").map_err(|why| format!("opening the mount namespace: {why}"))?;
-    let _ = MACHINE.set(machine);
-    // A mount namespace of our own: whatever is mounted for the pod goes when we go, however that happens.
-    unshare(CloneFlags::CLONE_NEWNS).map_err(words("making the pod's mount namespace"))?;
+    let machine = std::fs::File::open("/proc/self/ns/mnt")
+        .map_err(|error| format!("cannot open the mount namespace: {error}"))?;
+    let _ = HOST_MOUNT_NAMESPACE.set(machine);
+    // With a separate mount namespace, the pod's mounts disappear when the shim exits or is killed.
+    unshare(CloneFlags::CLONE_NEWNS).map_err(context("cannot create the pod's mount namespace"))?;
     let none = None::<&str>;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none)
-        .map_err(words("keeping the pod's mounts to itself"))?;
+        .map_err(context("cannot stop the pod's mounts from propagating to the host"))?;
     if record.spec.share_processes {
-        pause::start(&dir.join(PROCESSES), &dir.join("shm"))?;
+        pause::start(&dir.join(PID_NAMESPACE_FILE), &dir.join("shm"))?;
     }
     if !record.spec.host_ipc {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         mount(Some("shm"), &dir.join("shm"), Some("tmpfs"), flags, Some("mode=1777,size=65536k"))
-            .map_err(words("mounting the pod's shared memory"))?;
+            .map_err(context("cannot mount the pod's shared memory"))?;
     }
     if record.netns.is_some() {
-        // So that a pod's user may serve low ports and send pings, as containerd sets it.
+        // Allow low ports and ping without root, as containerd does.
         let _ = std::fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         let _ = std::fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647");
     }
@@ -63,43 +64,44 @@ pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), String> {
         let own = name.starts_with("net.") && record.netns.is_some()
             || of_ipc.iter().any(|prefix| name.starts_with(prefix)) && !record.spec.host_ipc;
         if !own || name.contains("..") {
-            return Err(format!("sysctl {name} is not one of the pod's own"));
+            return Err(format!("sysctl {name} is not allowed: it does not belong to a namespace of the pod"));
         }
-        std::fs::write(&path, value).map_err(|why| format!("setting sysctl {name}: {why}"))?;
+        std::fs::write(&path, value).map_err(|error| format!("cannot set sysctl {name}: {error}"))?;
     }
     Ok(())
 }
 
-pub(super) fn start(dir: &Path, record: &ContainerRecord) -> Result<Started, String> {
-    overlay(dir, &record.run.lowers, record.spec.privileged)?;
+pub(super) fn start(dir: &Path, record: &ContainerRecord) -> Result<ChildProcess, String> {
+    mount_root(dir, &record.run.lowers, record.spec.privileged)?;
     working_directory::make(&dir.join("rootfs"), &record.spec.mounts, &record.run.cwd);
     let tty = record.spec.tty;
-    let listener = if tty { Some(console::Listener::open(dir)?) } else { None };
+    let listener = if tty { Some(console::ConsoleSocket::open(dir)?) } else { None };
     let (mut ours, mut theirs) = pipes(tty, record.spec.stdin)?;
-    let mut builder =
-        base(dir, &record.id)?.with_console_socket(listener.as_ref().map(|listener| listener.path.clone()));
+    let mut builder = container_builder(dir, &record.id)?
+        .with_console_socket(listener.as_ref().map(|listener| listener.path.clone()));
     (builder.stdin, builder.stdout, builder.stderr) = theirs.take();
     let built = builder.as_init(dir).with_systemd(false).with_detach(true).build();
-    let mut container = built.map_err(|why| words(&why))?;
+    let mut container = built.map_err(|error| error_chain(&error))?;
     // The container's process waits for its start: none of its own code has run yet.
     if !record.spec.privileged && unified() {
         let cgroup = cgroup(dir).ok_or("the container has no cgroup, so its devices cannot be restricted")?;
         device_filter::attach(&Path::new(CGROUPS).join(cgroup.trim_start_matches('/')))?;
     }
     ours.pid = container.pid().ok_or("the container has no process")?.as_raw();
-    score(ours.pid, record.spec.oom_score);
-    let machine = MACHINE.get().ok_or("the machine's mount namespace is not known")?;
+    set_oom_score(ours.pid, record.spec.oom_score);
+    let machine = HOST_MOUNT_NAMESPACE.get().ok_or("the machine's mount namespace is not known")?;
     propagation::apply(machine, ours.pid, &record.spec.mounts)?;
-    container.start().map_err(|why| words(&why))?;
+    container.start().map_err(|error| error_chain(&error))?;
     if let Some(listener) = listener {
         ours.stdout = Some(listener.receive()?);
     }
     Ok(ours)
 }
 
-pub(super) fn exec(dir: &Path, record: &ContainerRecord, exec: &ExecSpec) -> Result<Started, String> {
-    let text = std::fs::read(dir.join("config.json")).map_err(|why| format!("reading the bundle: {why}"))?;
-    let mut bundle: Value = serde_json::from_slice(&text).map_err(|why| format!("reading the bundle: {why}"))?;
+pub(super) fn exec(dir: &Path, record: &ContainerRecord, exec: &ExecSpec) -> Result<ChildProcess, String> {
+    let text = std::fs::read(dir.join("config.json")).map_err(|error| format!("cannot read the bundle: {error}"))?;
+    let mut bundle: Value =
+        serde_json::from_slice(&text).map_err(|error| format!("cannot read the bundle: {error}"))?;
     let mut process = bundle["process"].take();
     process["args"] = exec.command.clone().into();
     process["terminal"] = exec.tty.into();
@@ -109,65 +111,67 @@ pub(super) fn exec(dir: &Path, record: &ContainerRecord, exec: &ExecSpec) -> Res
     {
         env.push("TERM=xterm".into());
     }
-    let filter = Filtered::of(&bundle["linux"]["seccomp"], &mut process)?;
+    let filter = SeccompExecutor::of(&bundle["linux"]["seccomp"], &mut process)?;
     let file = dir.join("exec.json");
-    write_private(&file, process.to_string().as_bytes()).map_err(|why| format!("writing the process: {why}"))?;
-    let listener = if exec.tty { Some(console::Listener::open(dir)?) } else { None };
+    write_private(&file, process.to_string().as_bytes())
+        .map_err(|error| format!("cannot write the exec's process spec: {error}"))?;
+    let listener = if exec.tty { Some(console::ConsoleSocket::open(dir)?) } else { None };
     let (mut ours, mut theirs) = pipes(exec.tty, exec.stdin)?;
-    let mut builder =
-        base(dir, &record.id)?.with_console_socket(listener.as_ref().map(|listener| listener.path.clone()));
+    let mut builder = container_builder(dir, &record.id)?
+        .with_console_socket(listener.as_ref().map(|listener| listener.path.clone()));
     if let Some(filter) = filter {
         builder = builder.with_executor(filter);
     }
     (builder.stdin, builder.stdout, builder.stderr) = theirs.take();
-    let pid = builder.as_tenant().with_detach(true).with_process(Some(file)).build().map_err(|why| words(&why))?;
+    let pid =
+        builder.as_tenant().with_detach(true).with_process(Some(file)).build().map_err(|error| error_chain(&error))?;
     if let Some(listener) = listener {
         ours.stdout = Some(listener.receive()?);
     }
     ours.pid = pid.as_raw();
-    score(ours.pid, record.spec.oom_score);
+    set_oom_score(ours.pid, record.spec.oom_score);
     Ok(ours)
 }
 
-/// Says how soon the kernel ends a process when memory runs out. Not by libcontainer, which gives the score to the shim first: then
-/// that would be ended before its containers.
-fn score(pid: i32, score: i32) {
-    // Only upwards: lowering needs a capability that many machines do not give.
+/// Sets `oom_score_adj`. libcontainer would set it on the shim first, so that the shim could be killed before its
+/// containers.
+fn set_oom_score(pid: i32, score: i32) {
+    // Only raise it: lowering needs a capability that many hosts do not grant.
     if score > 0
-        && let Err(why) = std::fs::write(format!("/proc/{pid}/oom_score_adj"), score.to_string())
+        && let Err(error) = std::fs::write(format!("/proc/{pid}/oom_score_adj"), score.to_string())
     {
-        eprintln!("process {pid} keeps its OOM score: {why}");
+        eprintln!("cannot set oom_score_adj of process {pid}: {error}");
     }
 }
 
-/// Takes the container's cgroup and state away; true if the kernel killed in it for want of memory.
-pub(super) fn ended(dir: &Path, record: &ContainerRecord) -> bool {
-    let starved = starved(dir);
+/// Removes the container's cgroup and state. Returns true if there was an OOM kill.
+pub(super) fn clean_up(dir: &Path, record: &ContainerRecord) -> bool {
+    let oom_killed = oom_killed(dir);
     if let Ok(mut container) = Container::load(dir.join(STATE).join(&record.id)) {
-        if let Err(why) = container.delete(true) {
-            eprintln!("taking container {} away: {}", record.id, words(&why));
+        if let Err(error) = container.delete(true) {
+            eprintln!("cannot delete container {}: {}", record.id, error_chain(&error));
         }
     }
-    starved
+    oom_killed
 }
 
 pub(super) fn discard(dir: &Path) {
     let _ = umount2(&dir.join("rootfs"), MntFlags::MNT_DETACH);
 }
 
-fn base(dir: &Path, id: &str) -> Result<ContainerBuilder, String> {
+fn container_builder(dir: &Path, id: &str) -> Result<ContainerBuilder, String> {
     let state = dir.join(STATE);
-    std::fs::create_dir_all(&state).map_err(|why| format!("making the container's state: {why}"))?;
+    std::fs::create_dir_all(&state).map_err(|error| format!("cannot create the container's state: {error}"))?;
     let builder = ContainerBuilder::new(id.to_owned(), SyscallType::default())
         .with_root_path(state)
-        .map_err(|why| words(&why))?;
-    builder.validate_id().map_err(|why| words(&why))
+        .map_err(|error| error_chain(&error))?;
+    builder.validate_id().map_err(|error| error_chain(&error))
 }
 
-/// The error with its causes: libcontainer says in the outermost only that something failed.
-fn words(why: &dyn std::error::Error) -> String {
-    let mut text = why.to_string();
-    let mut cause = why.source();
+/// Formats the error with its causes, because libcontainer's outermost message has no details.
+fn error_chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
     while let Some(inner) = cause {
         let inner_text = inner.to_string();
         if !text.contains(&inner_text) {
@@ -178,39 +182,40 @@ fn words(why: &dyn std::error::Error) -> String {
     text
 }
 
-/// Mounts the root. Lower directories are named relative to their parent: a mount's options have one page. Device nodes in it
-/// cannot be opened, unless the container is privileged.
-fn overlay(dir: &Path, lowers: &[PathBuf], privileged: bool) -> Result<(), String> {
+/// Mounts the root. Lower directories use relative paths, because mount options are limited to one page. The mount is
+/// `nodev` unless the container is privileged.
+fn mount_root(dir: &Path, lowers: &[PathBuf], privileged: bool) -> Result<(), String> {
     let rootfs = dir.join("rootfs");
     let parent = lowers.first().and_then(|lower| lower.parent()).ok_or("the image has no layers")?;
-    std::env::set_current_dir(parent).map_err(|why| format!("entering the image's layers: {why}"))?;
+    std::env::set_current_dir(parent).map_err(|error| format!("cannot enter the image's layers: {error}"))?;
     let names: Vec<String> =
         lowers.iter().map(|lower| lower.strip_prefix(parent).unwrap_or(lower).to_string_lossy().into_owned()).collect();
     let (upper, work) = (dir.join("upper"), dir.join("work"));
     let options = format!("lowerdir={},upperdir={},workdir={}", names.join(":"), upper.display(), work.display());
     let flags = if privileged { MsFlags::empty() } else { MsFlags::MS_NODEV };
     let done = mount(Some("overlay"), &rootfs, Some("overlay"), flags, Some(options.as_str()))
-        .map_err(|why| format!("mounting the container's root: {why}"));
+        .map_err(|error| format!("cannot mount the container's root: {error}"));
     let _ = std::env::set_current_dir("/");
     done
 }
 
 /// The container's ends of its streams.
-struct Ends(Option<OwnedFd>, Option<OwnedFd>, Option<OwnedFd>);
+struct ChildStdio(Option<OwnedFd>, Option<OwnedFd>, Option<OwnedFd>);
 
-impl Ends {
+impl ChildStdio {
     fn take(&mut self) -> (Option<OwnedFd>, Option<OwnedFd>, Option<OwnedFd>) {
         (self.0.take(), self.1.take(), self.2.take())
     }
 }
 
-fn pipes(tty: bool, stdin: bool) -> Result<(Started, Ends), String> {
-    let mut ours = Started { pid: 0, stdin: None, stdout: None, stderr: None, tty };
-    let mut theirs = Ends(None, None, None);
+fn pipes(tty: bool, stdin: bool) -> Result<(ChildProcess, ChildStdio), String> {
+    let mut ours = ChildProcess { pid: 0, stdin: None, stdout: None, stderr: None, tty };
+    let mut theirs = ChildStdio(None, None, None);
     if tty {
         return Ok((ours, theirs));
     }
-    let pipe = || nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(|why| format!("making pipes: {why}"));
+    let pipe =
+        || nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(|error| format!("cannot create pipes: {error}"));
     let (read, write) = pipe()?;
     (ours.stdout, theirs.1) = (Some(read), Some(write));
     let (read, write) = pipe()?;
@@ -220,14 +225,14 @@ fn pipes(tty: bool, stdin: bool) -> Result<(Started, Ends), String> {
         ours.stdin = Some(write);
         Some(read)
     } else {
-        let null = std::fs::File::open("/dev/null").map_err(|why| format!("opening /dev/null: {why}"))?;
+        let null = std::fs::File::open("/dev/null").map_err(|error| format!("cannot open /dev/null: {error}"))?;
         Some(null.into())
     };
     Ok((ours, theirs))
 }
 
-/// The kernel's count of kills for want of memory, on v1 and v2.
-fn starved(dir: &Path) -> bool {
+/// Whether the cgroup (v1 or v2) has counted an OOM kill.
+fn oom_killed(dir: &Path) -> bool {
     cgroup(dir).iter().flat_map(|path| cgroup::dirs(path)).any(|dir| {
         ["memory.oom_control", "memory.events"].iter().any(|file| {
             let text = std::fs::read_to_string(dir.join(file)).unwrap_or_default();

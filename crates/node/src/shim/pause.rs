@@ -1,5 +1,4 @@
-//! The first process of a pod whose containers share their process namespace (`shareProcessNamespace`): it keeps the namespace
-//! and takes in orphans. Other runtimes have a program of that name.
+//! The pause process: PID 1 of a pod with `shareProcessNamespace`. It keeps the PID namespace alive and reaps orphans.
 use nix::libc;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -8,56 +7,56 @@ use nix::unistd::{ForkResult, Gid, Uid};
 use std::fs::File;
 use std::path::Path;
 
-/// The user as whom it runs: nobody.
+/// The user `nobody`.
 const NOBODY: u32 = 65_534;
 
-/// Starts it, and mounts its namespace at `place`, where containers find it. `empty` is any empty directory.
+/// Starts the process and mounts its PID namespace at `mount_point` for the containers. `empty` is any empty directory.
 ///
 /// # Errors
-/// In words.
-pub(super) fn start(place: &Path, empty: &Path) -> Result<(), String> {
-    let words = |what: &'static str| move |why: nix::Error| format!("{what}: {why}");
-    let file = |path: &Path, why: std::io::Error| format!("{}: {why}", path.display());
+/// If a system call fails.
+pub(super) fn start(mount_point: &Path, empty: &Path) -> Result<(), String> {
+    let context = |what: &'static str| move |error: nix::Error| format!("{what}: {error}");
+    let file = |path: &Path, error: std::io::Error| format!("{}: {error}", path.display());
     let own = Path::new("/proc/self/ns/pid");
-    let own = File::open(own).map_err(|why| file(own, why))?;
-    unshare(CloneFlags::CLONE_NEWPID).map_err(words("making the pod's process namespace"))?;
-    // SAFETY: this process has one thread, so the child may do whatever it may.
-    match unsafe { nix::unistd::fork() }.map_err(words("starting the pod's first process"))? {
+    let own = File::open(own).map_err(|error| file(own, error))?;
+    unshare(CloneFlags::CLONE_NEWPID).map_err(context("cannot create the pod's PID namespace"))?;
+    // SAFETY: this process has one thread, so the child may call any function.
+    match unsafe { nix::unistd::fork() }.map_err(context("cannot start the pod's pause process"))? {
         ForkResult::Child => {
             let _ = confine(empty);
-            // What could not confine itself must not stay.
+            // Exit if confinement failed.
             std::process::exit(1)
         }
         ForkResult::Parent { .. } => {}
     }
-    File::create(place).map_err(|why| file(place, why))?;
+    File::create(mount_point).map_err(|error| file(mount_point, error))?;
     let children = Some("/proc/self/ns/pid_for_children");
-    mount(children, place, None::<&str>, MsFlags::MS_BIND, None::<&str>)
-        .map_err(words("keeping the pod's process namespace"))?;
-    setns(own, CloneFlags::CLONE_NEWPID).map_err(words("returning to the machine's process namespace"))
+    mount(children, mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+        .map_err(context("cannot mount the pod's PID namespace"))?;
+    setns(own, CloneFlags::CLONE_NEWPID).map_err(context("cannot return to the host's PID namespace"))
 }
 
-/// Containers see this process, so it must hold nothing of the machine: no files, no user, no capabilities. Returns only if
-/// something of this fails.
+/// Drops the host's files, the root user and all capabilities, because containers can see this process. Returns only on
+/// failure.
 fn confine(empty: &Path) -> nix::Result<std::convert::Infallible> {
     let none = None::<&str>;
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)?;
     mount(Some("pause"), empty, Some("tmpfs"), MsFlags::MS_RDONLY, Some("size=4k"))?;
     nix::unistd::chdir(empty)?;
-    // The old root is put over the new one, and taken away (pivot_root(2)).
+    // Stack the old root on the new one, then unmount it (pivot_root(2)).
     nix::unistd::pivot_root(".", ".")?;
     umount2(".", MntFlags::MNT_DETACH)?;
     nix::unistd::chdir("/")?;
-    // SAFETY: nothing of this process is used any more.
+    // SAFETY: this process never uses a descriptor again.
     unsafe { libc::close_range(0, u32::MAX, 0) };
     nix::unistd::setgroups(&[])?;
     let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
     nix::unistd::setresgid(group, group, group)?;
     nix::unistd::setresuid(user, user, user)?;
-    // It goes with the shim, and the containers go with it.
+    // Exit with the shim. That also kills all containers in the namespace.
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
-    // SAFETY: no handler is set. The kernel reaps the children of who ignores this signal.
+    // SAFETY: no handler is installed. Ignoring SIGCHLD makes the kernel reap the children.
     unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) }?;
     loop {
         nix::unistd::pause();

@@ -1,6 +1,6 @@
-//! Plain child processes in a session of their own: the engine where there is no root and no image needs one.
-use super::protocol::Run;
-use super::started::Started;
+//! The process engine: runs each container as a plain child process in its own session. It does not need root.
+use super::child::ChildProcess;
+use super::protocol::ProcessSpec;
 use super::{console, working_directory};
 use nix::libc;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -8,9 +8,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-pub(super) fn start(run: &Run, tty: bool, stdin: bool) -> Result<Started, String> {
+pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildProcess, String> {
     let program = run.args.first().ok_or("there is no command to run")?;
-    let path = find(program, run)?;
+    let path = find_executable(program, run)?;
     let mut command = Command::new(&path);
     command.args(&run.args[1..]).arg0(program).env_clear().envs(run.env.iter().map(|(name, value)| (name, value)));
     let cwd = if run.cwd.is_empty() { "/" } else { &run.cwd };
@@ -21,13 +21,13 @@ pub(super) fn start(run: &Run, tty: bool, stdin: bool) -> Result<Started, String
     match (&run.root, run.chroot) {
         (Some(root), false) => _ = command.current_dir(root.join(cwd.trim_start_matches('/'))),
         (None, _) => _ = command.current_dir(cwd),
-        // After the chroot, which happens later.
+        // The directory is changed later, after the chroot.
         (Some(_), true) => {}
     }
-    let (mut ours, mut slave) = (Started { pid: 0, stdin: None, stdout: None, stderr: None, tty }, None);
+    let (mut ours, mut slave) = (ChildProcess { pid: 0, stdin: None, stdout: None, stderr: None, tty }, None);
     if tty {
         let (master, end) = console::open()?;
-        let copy = || end.try_clone().map_err(|why| format!("sharing the terminal: {why}"));
+        let copy = || end.try_clone().map_err(|error| format!("cannot share the terminal: {error}"));
         command.stdin(copy()?).stdout(copy()?).stderr(copy()?);
         ours.stdout = Some(master);
         slave = Some(end);
@@ -59,7 +59,7 @@ pub(super) fn start(run: &Run, tty: bool, stdin: bool) -> Result<Started, String
             Ok(())
         });
     }
-    let mut child = command.spawn().map_err(|why| format!("exec {program:?} failed: {why}"))?;
+    let mut child = command.spawn().map_err(|error| format!("exec {program:?} failed: {error}"))?;
     drop(slave);
     ours.pid = child.id().cast_signed();
     ours.stdin = child.stdin.take().map(OwnedFd::from);
@@ -68,25 +68,26 @@ pub(super) fn start(run: &Run, tty: bool, stdin: bool) -> Result<Started, String
     Ok(ours)
 }
 
-/// The file to execute: a path as it is, a bare name by the container's PATH; below the root unless we enter it.
-fn find(program: &str, run: &Run) -> Result<PathBuf, String> {
+/// Finds the executable, using the container's PATH for a bare name. Without chroot the result includes the root
+/// directory.
+fn find_executable(program: &str, run: &ProcessSpec) -> Result<PathBuf, String> {
     let path = run
         .env
         .iter()
         .find(|(name, _)| name == "PATH")
         .map_or("/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", |(_, value)| value);
-    let places: Vec<PathBuf> = match program.contains('/') {
+    let candidates: Vec<PathBuf> = match program.contains('/') {
         true => vec![PathBuf::from(program)],
         false => path.split(':').map(|dir| Path::new(dir).join(program)).collect(),
     };
-    for place in &places {
+    for candidate in &candidates {
         let outside = match &run.root {
-            Some(root) => root.join(place.strip_prefix("/").unwrap_or(place)),
-            None => place.clone(),
+            Some(root) => root.join(candidate.strip_prefix("/").unwrap_or(candidate)),
+            None => candidate.clone(),
         };
-        // A link in an image may be absolute, so only that something is there can be asked from outside.
+        // Do not follow symlinks: an absolute one is only valid inside the root.
         if std::fs::symlink_metadata(&outside).is_ok() {
-            return Ok(if run.chroot { place.clone() } else { outside });
+            return Ok(if run.chroot { candidate.clone() } else { outside });
         }
     }
     Err(format!("exec: {program:?}: executable file not found"))

@@ -1,5 +1,5 @@
-//! Mount propagation of a container's volumes (`mountPropagation`), set before its program runs. libcontainer mounts each as a
-//! follower of the machine's mount: that is `HostToContainer`, and the other two are made here.
+//! Applies `mountPropagation` before the container starts. libcontainer creates slave mounts, which is
+//! `HostToContainer`; this module sets up `None` and `Bidirectional`.
 use crate::runtime::{Mount, Propagation};
 use libcontainer::syscall::linux::{MOVE_MOUNT_F_EMPTY_PATH, MOVE_MOUNT_T_EMPTY_PATH};
 use libcontainer::syscall::syscall::create_syscall;
@@ -12,51 +12,51 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// `machine` is the machine's mount namespace, `pid` the container's process, which waits for its start.
+/// `machine` is the host's mount namespace. `pid` is the container's process, created but not yet started.
 ///
 /// # Errors
-/// In words, naming the volume.
+/// If a namespace cannot be entered or a mount cannot be changed.
 pub(super) fn apply(machine: &File, pid: i32, mounts: &[Mount]) -> Result<(), String> {
     if mounts.iter().all(|mount| mount.propagation == Propagation::HostToContainer) {
         return Ok(());
     }
-    let open = |path: &str| File::open(path).map_err(|why| format!("opening {path}: {why}"));
+    let open = |path: &str| File::open(path).map_err(|error| format!("cannot open {path}: {error}"));
     let (own, container) = (open("/proc/self/ns/mnt")?, open(&format!("/proc/{pid}/ns/mnt"))?);
     let enter = |namespace: &File| {
-        setns(namespace, CloneFlags::CLONE_NEWNS).map_err(|why| format!("entering a mount namespace: {why}"))
+        setns(namespace, CloneFlags::CLONE_NEWNS).map_err(|error| format!("cannot enter a mount namespace: {error}"))
     };
-    // This process has one thread, so nobody else goes along.
+    // This process has one thread, so `setns` affects no other code.
     let done = enter(machine)
-        .and_then(|()| mounts.iter().map(|mount| shared(mount)).collect::<Result<Vec<_>, _>>())
+        .and_then(|()| mounts.iter().map(|mount| clone_shared_mount(mount)).collect::<Result<Vec<_>, _>>())
         .and_then(|copies| enter(&container).map(|()| copies))
-        .and_then(|copies| mounts.iter().zip(copies).try_for_each(|(mount, copy)| place(mount, copy)));
+        .and_then(|copies| mounts.iter().zip(copies).try_for_each(|(mount, copy)| set_propagation(mount, copy)));
     enter(&own).and(done)
 }
 
-/// For a bidirectional volume a copy of the machine's mount, in the same peer group.
-fn shared(mount: &Mount) -> Result<Option<OwnedFd>, String> {
+/// For a bidirectional volume, clones the host's mount into the same peer group.
+fn clone_shared_mount(mount: &Mount) -> Result<Option<OwnedFd>, String> {
     if mount.propagation != Propagation::Bidirectional {
         return Ok(None);
     }
     let flags = libc::OPEN_TREE_CLOEXEC | libc::OPEN_TREE_CLONE | libc::AT_RECURSIVE.cast_unsigned();
     let copy = create_syscall().open_tree(libc::AT_FDCWD, mount.source.to_str(), flags);
-    copy.map(Some).map_err(|why| format!("sharing the mount of {}: {why}", mount.source.display()))
+    copy.map(Some).map_err(|error| format!("cannot share the mount of {}: {error}", mount.source.display()))
 }
 
-fn place(mounted: &Mount, copy: Option<OwnedFd>) -> Result<(), String> {
+fn set_propagation(mounted: &Mount, copy: Option<OwnedFd>) -> Result<(), String> {
     let target = Path::new(&mounted.target);
-    let failed = |why: &dyn std::fmt::Display| format!("setting the propagation of {}: {why}", target.display());
+    let failed = |error: &dyn std::fmt::Display| format!("cannot set the propagation of {}: {error}", target.display());
     match (mounted.propagation, copy) {
         (Propagation::None, _) => {
             let none = None::<&str>;
-            mount(none, target, none, MsFlags::MS_PRIVATE | MsFlags::MS_REC, none).map_err(|why| failed(&why))
+            mount(none, target, none, MsFlags::MS_PRIVATE | MsFlags::MS_REC, none).map_err(|error| failed(&error))
         }
         (_, Some(copy)) => {
-            let place = File::options().read(true).custom_flags(OFlag::O_PATH.bits()).open(target);
-            let place = place.map_err(|why| failed(&why))?;
+            let mount_point = File::options().read(true).custom_flags(OFlag::O_PATH.bits()).open(target);
+            let mount_point = mount_point.map_err(|error| failed(&error))?;
             let flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH;
-            let moved = create_syscall().move_mount(copy.as_fd(), None, place.as_fd(), None, flags);
-            moved.map_err(|why| failed(&why))
+            let moved = create_syscall().move_mount(copy.as_fd(), None, mount_point.as_fd(), None, flags);
+            moved.map_err(|error| failed(&error))
         }
         (_, None) => Ok(()),
     }

@@ -1,5 +1,5 @@
-//! What agent and shim say to each other over the pod's socket, and the files they share. Shapes and paths; both sides use it.
-use crate::runtime::{ContainerSpec, End, ExecSpec, SandboxSpec};
+//! The messages between agent and shim on the pod's socket, and the files that both use.
+use crate::runtime::{ContainerExit, ContainerSpec, ExecSpec, SandboxSpec};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use serde::de::DeserializeOwned;
@@ -16,9 +16,9 @@ pub const LOCK_FILE: &str = "shim.lock";
 pub const SOCKET: &str = "shim.sock";
 pub const CONTAINER_FILE: &str = "container.json";
 pub const STATE_FILE: &str = "state.json";
-/// Made when the container was first seen without its shim, so without anybody who could say how it ended.
+/// Created when the agent first finds a container whose shim died without recording its exit.
 pub const LOST_FILE: &str = "lost";
-/// Containers stand in this directory of the sandbox's.
+/// The subdirectory of a sandbox that holds its containers.
 pub const CONTAINERS: &str = "c";
 
 /// How containers are run in this sandbox.
@@ -38,9 +38,9 @@ pub struct SandboxRecord {
     pub spec: SandboxSpec,
     pub created: u64,
     pub ips: Vec<String>,
-    /// The network namespace to stand in; none: the machine's.
+    /// The pod's network namespace; `None` for the host's.
     pub netns: Option<PathBuf>,
-    /// Was stopped in order: nothing may start in it again.
+    /// The sandbox was stopped, and no container may start in it again.
     pub stopped: bool,
 }
 
@@ -51,12 +51,12 @@ pub struct ContainerRecord {
     pub image_id: String,
     pub created: u64,
     pub log: PathBuf,
-    pub run: Run,
+    pub run: ProcessSpec,
 }
 
-/// The process to be run, resolved: nothing of the image has to be looked up any more.
+/// A container's process with all defaults from the image resolved.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Run {
+pub struct ProcessSpec {
     pub args: Vec<String>,
     pub env: Vec<(String, String)>,
     pub cwd: String,
@@ -68,26 +68,26 @@ pub struct Run {
     /// The process namespace of another container, which this one joins.
     #[serde(default)]
     pub processes: Option<PathBuf>,
-    /// A process engine's root directory, entered by chroot if that is allowed.
+    /// The root directory for the process engine, entered by chroot if that is allowed.
     pub root: Option<PathBuf>,
     pub chroot: bool,
     pub stop_signal: i32,
 }
 
-/// What the shim writes of a container: absent until it was started.
+/// A container's state. The shim first writes it when it starts the container.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StateRecord {
     pub pid: i32,
-    /// When the kernel began the process (see `ticks`): another process of this number has another.
+    /// The process's start time (see `start_ticks`), to detect PID reuse.
     #[serde(default)]
     pub ticks: Option<u64>,
     pub started: u64,
-    pub end: Option<End>,
+    pub end: Option<ContainerExit>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Request {
+pub enum ShimRequest {
     Start {
         id: String,
     },
@@ -113,22 +113,22 @@ pub enum Request {
     Discard {
         id: String,
     },
-    /// Kill everything and leave.
+    /// Kill all containers and exit.
     End,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Reply {
+pub enum ShimReply {
     Done,
     NotFound(String),
     State(String),
     Failed(String),
 }
 
-/// When the process began, in clock ticks since the machine's start (proc(5), field 22 of `stat`); `None` if there is none.
+/// The process's start time in clock ticks since boot (proc(5), field 22 of `stat`); `None` if it does not exist.
 #[must_use]
-pub fn ticks(pid: i32) -> Option<u64> {
+pub fn start_ticks(pid: i32) -> Option<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The name, in parentheses, may hold spaces; what follows it begins with field 3.
     stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
@@ -137,31 +137,31 @@ pub fn ticks(pid: i32) -> Option<u64> {
 /// Reads a JSON file.
 ///
 /// # Errors
-/// If it is not there or not of this shape.
+/// If it cannot be read or parsed.
 pub fn read_file<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     Ok(serde_json::from_slice(&std::fs::read(path)?)?)
 }
 
-/// Writes a JSON file so that a reader finds the old or the new, never half.
+/// Replaces a JSON file atomically.
 ///
 /// # Errors
-/// The disk's.
+/// On an I/O error.
 pub fn write_file<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let beside = path.with_extension("new");
     write_private(&beside, &serde_json::to_vec(value)?)?;
     std::fs::rename(&beside, path)
 }
 
-/// Writes a file that only its owner may read: the environment of a container holds secrets.
+/// Writes a file that only its owner may read, because a container's environment holds secrets.
 ///
 /// # Errors
-/// The disk's.
+/// On an I/O error.
 pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options().create(true).truncate(true).write(true).mode(0o600).open(path)?;
     file.write_all(bytes)
 }
 
-/// Takes the lock that says "a shim lives"; it falls with the process, however that ends.
+/// Takes the lock that marks a running shim. The kernel releases it when the process exits.
 ///
 /// # Errors
 /// If another process holds it.
@@ -171,17 +171,17 @@ pub fn lock(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// A lock for writing of a whole file. One of the open file description (fcntl(2), "Open file description locks"), because
-/// another may ask after it without taking it, which a list does while a shim starts.
+/// A write lock on a whole file. It is used as an open file description lock (fcntl(2)), which can be tested without
+/// taking it, so listing sandboxes cannot block a starting shim.
 fn whole_file() -> libc::flock {
-    // SAFETY: every member is a number, and 0 is a value of each.
+    // SAFETY: all fields are integers, for which 0 is valid.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
     lock.l_type = libc::F_WRLCK as libc::c_short;
     lock.l_whence = libc::SEEK_SET as libc::c_short;
     lock
 }
 
-/// True while a shim lives in `dir`.
+/// Whether a shim is running in `dir`.
 #[must_use]
 pub fn alive(dir: &Path) -> bool {
     let Ok(file) = File::options().write(true).open(dir.join(LOCK_FILE)) else { return false };
@@ -189,10 +189,11 @@ pub fn alive(dir: &Path) -> bool {
     fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok() && lock.l_type != libc::F_UNLCK as libc::c_short
 }
 
-/// Listens on the pod's socket. A socket's path has at most 107 bytes, so it is named through the open directory.
+/// Listens on the pod's socket. Socket paths are limited to 107 bytes, so the path goes through the directory's
+/// descriptor.
 ///
 /// # Errors
-/// The kernel's.
+/// If the socket cannot be bound.
 pub fn listen(dir: &Path) -> io::Result<UnixListener> {
     let _ = std::fs::remove_file(dir.join(SOCKET));
     let open = File::open(dir)?;
@@ -204,7 +205,7 @@ pub fn listen(dir: &Path) -> io::Result<UnixListener> {
 /// Connects to the pod's socket.
 ///
 /// # Errors
-/// The kernel's: no shim lives there.
+/// If no shim listens there.
 pub fn connect(dir: &Path) -> io::Result<std::os::unix::net::UnixStream> {
     let open = File::open(dir)?;
     std::os::unix::net::UnixStream::connect(format!("/proc/self/fd/{}/{SOCKET}", open.as_raw_fd()))
@@ -220,15 +221,15 @@ pub fn frame(channel: u8, bytes: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// The first whole frame in `buffer`, taken out of it.
+/// Removes and returns the first complete frame in `buffer`.
 ///
 /// # Errors
-/// If a frame says it is longer than any may be.
+/// If the frame's length exceeds the limit.
 pub fn take_frame(buffer: &mut Vec<u8>) -> Result<Option<(u8, Vec<u8>)>, String> {
     let Some(head) = buffer.first_chunk::<5>() else { return Ok(None) };
     let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
     if length > crate::limits::STREAM_FRAME_MAX * 16 {
-        return Err(format!("a frame of {length} bytes"));
+        return Err(format!("a frame of {length} bytes is too large"));
     }
     if buffer.len() < 5 + length {
         return Ok(None);

@@ -1,5 +1,5 @@
-//! One connection to the shim: what it is for, and its bytes in and out. It moves no bytes by itself.
-use super::protocol::Reply;
+//! The state and buffers of one connection to the shim. The event loop does its I/O.
+use super::protocol::ShimReply;
 use crate::limits::FORWARD_CONNECT_WAIT;
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, connect, socket};
@@ -8,9 +8,8 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-pub(super) enum Purpose {
-    /// Has not yet said what it wants.
-    Asking,
+pub(super) enum SessionState {
+    AwaitingRequest,
     Exec {
         child: u64,
     },
@@ -19,7 +18,7 @@ pub(super) enum Purpose {
         stdin: bool,
     },
     Events,
-    /// A connection that is not there yet; the reply waits for it.
+    /// A port-forward is connecting; the reply is sent afterwards.
     Connecting {
         peer: TcpStream,
         port: u16,
@@ -29,58 +28,66 @@ pub(super) enum Purpose {
         peer: TcpStream,
         to_peer: Vec<u8>,
         peer_ended: bool,
-        we_ended: bool,
+        shutdown_sent: bool,
     },
-    /// Goes when what is still to be written has been.
-    Leaving,
+    /// Closes when the output is flushed.
+    Closing,
 }
 
 pub(super) struct Session {
     pub(super) stream: UnixStream,
-    pub(super) purpose: Purpose,
+    pub(super) state: SessionState,
     pub(super) input: Vec<u8>,
     pub(super) output: Vec<u8>,
-    /// Its sending side has ended.
+    /// The client has closed its sending side.
     pub(super) ended: bool,
     pub(super) broken: bool,
 }
 
 impl Session {
     pub(super) fn new(stream: UnixStream) -> Self {
-        Self { stream, purpose: Purpose::Asking, input: Vec::new(), output: Vec::new(), ended: false, broken: false }
+        Self {
+            stream,
+            state: SessionState::AwaitingRequest,
+            input: Vec::new(),
+            output: Vec::new(),
+            ended: false,
+            broken: false,
+        }
     }
 
-    /// Begins to connect to a port of the pod. The shim has one thread: it never waits for anybody's accept.
+    /// Starts connecting to a port of the pod without blocking the shim's only thread.
     pub(super) fn connect(&mut self, port: u16) -> Result<(), String> {
-        let words = |why: Errno| format!("connecting to port {port} in the pod: {why}");
+        let failed = |error: Errno| format!("cannot connect to port {port} in the pod: {error}");
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-        let peer = socket(AddressFamily::Inet, SockType::Stream, flags, None).map_err(words)?;
+        let peer = socket(AddressFamily::Inet, SockType::Stream, flags, None).map_err(failed)?;
         match connect(peer.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, port)) {
             Ok(()) | Err(Errno::EINPROGRESS) => {}
-            Err(why) => return Err(words(why)),
+            Err(error) => return Err(failed(error)),
         }
         let until = rt::now().after(Duration::from_millis(FORWARD_CONNECT_WAIT));
-        self.purpose = Purpose::Connecting { peer: peer.into(), port, until };
+        self.state = SessionState::Connecting { peer: peer.into(), port, until };
         Ok(())
     }
 
-    /// The kernel has an answer to `connect`: says so.
+    /// Replies with the result of `connect`.
     pub(super) fn connected(&mut self) {
-        match std::mem::replace(&mut self.purpose, Purpose::Leaving) {
-            Purpose::Connecting { peer, port, .. } => match peer.take_error() {
+        match std::mem::replace(&mut self.state, SessionState::Closing) {
+            SessionState::Connecting { peer, port, .. } => match peer.take_error() {
                 Ok(None) => {
-                    self.purpose = Purpose::Forward { peer, to_peer: Vec::new(), peer_ended: false, we_ended: false };
-                    self.say(&Reply::Done);
+                    self.state =
+                        SessionState::Forward { peer, to_peer: Vec::new(), peer_ended: false, shutdown_sent: false };
+                    self.send(&ShimReply::Done);
                 }
-                Ok(Some(why)) | Err(why) => {
-                    self.say(&Reply::Failed(format!("connecting to port {port} in the pod: {why}")));
+                Ok(Some(error)) | Err(error) => {
+                    self.send(&ShimReply::Failed(format!("cannot connect to port {port} in the pod: {error}")));
                 }
             },
-            other => self.purpose = other,
+            other => self.state = other,
         }
     }
 
-    pub(super) fn say<T: serde::Serialize>(&mut self, value: &T) {
+    pub(super) fn send<T: serde::Serialize>(&mut self, value: &T) {
         if let Ok(mut line) = serde_json::to_vec(value) {
             line.push(b'\n');
             self.output.extend_from_slice(&line);

@@ -1,10 +1,10 @@
-//! A container's working directory is made where image and volumes lack it, as runc does. libcontainer only enters it.
+//! Creates a container's working directory if it is missing, as runc does and libcontainer does not.
 use crate::runtime::Mount;
 use crate::volume::subpath;
 use std::path::Path;
 
-/// Makes `cwd` in the volume that it lies in, unless that is read-only, or else in `rootfs`. If it stays missing, the container says
-/// so when it starts.
+/// Creates `cwd` in the volume that contains it (unless that is read-only), or else in `rootfs`. If it is still
+/// missing, the container's start reports the error.
 pub(super) fn make(rootfs: &Path, mounts: &[Mount], cwd: &str) {
     let cwd = Path::new(cwd);
     let volumes = mounts.iter().filter_map(|mount| Some((mount, cwd.strip_prefix(&mount.target).ok()?)));
@@ -13,8 +13,8 @@ pub(super) fn make(rootfs: &Path, mounts: &[Mount], cwd: &str) {
         Some((volume, rest)) => (volume.source.as_path(), rest),
         None => (rootfs, cwd.strip_prefix("/").unwrap_or(cwd)),
     };
-    if let Err(why) = subpath::open(base, &rest.to_string_lossy(), true) {
-        eprintln!("the working directory {} is not made: {why}", cwd.display());
+    if let Err(error) = subpath::open(base, &rest.to_string_lossy(), true) {
+        eprintln!("cannot create the working directory {}: {error}", cwd.display());
     }
 }
 

@@ -1,5 +1,4 @@
-//! Bytes both ways between a member's stream and a pod's. The channel frames of an exec are the same on both sides, so none
-//! is opened here.
+//! Copies bytes in both directions between a member's stream and a pod's. Exec frames pass through unparsed.
 use crate::limits::{STREAM_IDLE_MAX, STREAM_LINGER};
 use crate::runtime::BoxDuplex;
 use futures::future::{Either, select};
@@ -8,56 +7,61 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-const PIECE_BYTES: usize = 16 * 1024;
+const BUFFER_BYTES: usize = 16 * 1024;
 
 #[derive(PartialEq, Eq)]
-enum End {
-    /// All was carried, and the end too.
-    Whole,
-    From,
-    To,
+enum CopyResult {
+    /// All bytes and the end of stream were copied.
+    Complete,
+    ReadFailed,
+    WriteFailed,
 }
 
-/// Until the pod's side ends. `whole`: what the client still says after that is carried a while longer, as TCP allows.
-pub(super) async fn pump(mut sender: Sender, mut receiver: Receiver, pod: BoxDuplex, whole: bool) {
+/// Copies until the pod's side ends. With `half_close`, the client's input is forwarded for a while longer, as TCP
+/// allows.
+pub(super) async fn bidirectional(mut sender: Sender, mut receiver: Receiver, pod: BoxDuplex, half_close: bool) {
     let (mut from_pod, mut to_pod) = tokio::io::split(pod);
-    let moved = AtomicU64::new(rt::now().0);
+    let last_activity = AtomicU64::new(rt::now().0);
     let both = async {
-        let inward = std::pin::pin!(carry(&mut receiver, &mut to_pod, &moved));
-        let outward = std::pin::pin!(carry(&mut from_pod, &mut sender, &moved));
+        let inward = std::pin::pin!(copy(&mut receiver, &mut to_pod, &last_activity));
+        let outward = std::pin::pin!(copy(&mut from_pod, &mut sender, &last_activity));
         match select(outward, inward).await {
-            Either::Left((End::Whole, inward)) if whole => {
+            Either::Left((CopyResult::Complete, inward)) if half_close => {
                 rt::timeout(Duration::from_millis(STREAM_LINGER), inward).await;
             }
-            // The client's stream broke: nobody is there to hear the rest.
-            Either::Left(_) | Either::Right((End::From, _)) => {}
-            // It has said everything, or the pod hears no more: the pod's last words are still to come.
-            Either::Right((End::Whole | End::To, outward)) => _ = outward.await,
+            // The pod's side ended, or the client's stream failed.
+            Either::Left(_) | Either::Right((CopyResult::ReadFailed, _)) => {}
+            // Input has ended, but the pod may still send output.
+            Either::Right((CopyResult::Complete | CopyResult::WriteFailed, outward)) => _ = outward.await,
         }
     };
-    select(std::pin::pin!(both), std::pin::pin!(idle(&moved))).await;
+    select(std::pin::pin!(both), std::pin::pin!(idle(&last_activity))).await;
 }
 
-async fn carry(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + Unpin), moved: &AtomicU64) -> End {
-    let mut buffer = vec![0; PIECE_BYTES];
+async fn copy(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    last_activity: &AtomicU64,
+) -> CopyResult {
+    let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let count = match from.read(&mut buffer).await {
-            Ok(0) => return if to.shutdown().await.is_ok() { End::Whole } else { End::To },
+            Ok(0) => return if to.shutdown().await.is_ok() { CopyResult::Complete } else { CopyResult::WriteFailed },
             Ok(count) => count,
-            Err(_) => return End::From,
+            Err(_) => return CopyResult::ReadFailed,
         };
-        moved.store(rt::now().0, Ordering::Relaxed);
+        last_activity.store(rt::now().0, Ordering::Relaxed);
         if to.write_all(&buffer[..count]).await.is_err() || to.flush().await.is_err() {
-            return End::To;
+            return CopyResult::WriteFailed;
         }
     }
 }
 
-/// Returns when nothing has moved for too long.
-async fn idle(moved: &AtomicU64) {
+/// Returns after the idle timeout.
+async fn idle(last_activity: &AtomicU64) {
     let most = Duration::from_millis(STREAM_IDLE_MAX);
     loop {
-        let until = rt::Instant(moved.load(Ordering::Relaxed)).after(most);
+        let until = rt::Instant(last_activity.load(Ordering::Relaxed)).after(most);
         if rt::now() >= until {
             return;
         }

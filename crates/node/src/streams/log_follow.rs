@@ -1,6 +1,6 @@
-//! Sends a container's log down a stream, and goes on as it grows until the container has ended. It knows no format.
-use super::log_files::Rotated;
-use super::log_text::{Lines, Text, Wanted};
+//! Streams a container's log, and optionally follows it until the container exits.
+use super::log_files::LogFiles;
+use super::log_text::{LineCounter, LogDecoder, LogOptions};
 use super::target::refuse;
 use crate::limits::{LOG_FOLLOW_EVERY, LOG_STATE_EVERY, STREAM_FRAME_MAX, STREAM_IDLE_MAX};
 use crate::runtime::{ContainerView, Runtime};
@@ -12,68 +12,68 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// A log that is open, and how much of it is wanted.
-pub(super) struct Log {
+/// An open log with the client's options.
+pub(super) struct LogStream {
     uid: String,
     container: String,
-    files: Rotated,
-    text: Text,
+    files: LogFiles,
+    text: LogDecoder,
     follow: bool,
 }
 
-impl Log {
-    /// `uid`: the pod's.
+impl LogStream {
+    /// `uid` is the pod's UID.
     pub(super) async fn open(
         uid: String,
         view: &ContainerView,
-        mut wanted: Wanted,
+        mut options: LogOptions,
         tail: Option<u64>,
         follow: bool,
     ) -> Result<Self, StreamReply> {
         let path = view.log.clone();
         let opening = rt::blocking("log-open", move || {
-            let mut files = Rotated::open(&path)?;
-            let mut lines = Lines::default();
+            let mut files = LogFiles::open(&path)?;
+            let mut lines = LineCounter::default();
             if tail.is_some() {
-                files.survey(|bytes| lines.take(bytes))?;
+                files.scan(|bytes| lines.take(bytes))?;
             }
             Ok::<_, io::Error>((files, lines.count()))
         });
         let opened = opening.await.unwrap_or_else(|_| Err(io::ErrorKind::Other.into()));
         let path = view.log.display();
         let (files, lines) =
-            opened.map_err(|why| refuse(500, &format!("failed to open log file \"{path}\": {why}")))?;
-        wanted.skip = tail.map_or(0, |tail| lines.saturating_sub(tail));
-        Ok(Self { uid, container: view.id.clone(), files, text: Text::new(wanted), follow })
+            opened.map_err(|error| refuse(500, &format!("failed to open log file \"{path}\": {error}")))?;
+        options.skip = tail.map_or(0, |tail| lines.saturating_sub(tail));
+        Ok(Self { uid, container: view.id.clone(), files, text: LogDecoder::new(options), follow })
     }
 }
 
-/// Until the log's end, or until nobody reads any more.
-pub(super) async fn send(log: Log, mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
+/// Sends until the log ends or the client disconnects.
+pub(super) async fn send(log: LogStream, mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
     let follow = log.follow;
     let sending = async {
-        if let Err(why) = run(log, &mut sender, runtime.as_ref()).await {
-            tracing::debug!(%why, "a log broke off");
+        if let Err(error) = run(log, &mut sender, runtime.as_ref()).await {
+            tracing::debug!(%error, "log stream ended with an error");
         }
-        // The client may be gone already.
+        // The client may have disconnected.
         let _ = sender.finish().await;
     };
     if !follow {
         return sending.await;
     }
-    let gone = async {
+    let disconnected = async {
         let mut buffer = [0; 64];
         while matches!(receiver.read(&mut buffer).await, Ok(1..)) {}
     };
-    select(std::pin::pin!(sending), std::pin::pin!(gone)).await;
+    select(std::pin::pin!(sending), std::pin::pin!(disconnected)).await;
 }
 
-async fn run(log: Log, sender: &mut Sender, runtime: &dyn Runtime) -> io::Result<()> {
-    let Log { uid, container, mut files, mut text, follow } = log;
+async fn run(log: LogStream, sender: &mut Sender, runtime: &dyn Runtime) -> io::Result<()> {
+    let LogStream { uid, container, mut files, mut text, follow } = log;
     let mut buffer = vec![0; STREAM_FRAME_MAX];
-    // The container's end has been seen: what is read from then on is all there will be.
+    // Whether the next end of file ends the stream. Set when the container has exited.
     let mut last = !follow;
-    let mut looked = rt::now();
+    let mut checked_at = rt::now();
     while !text.full() {
         let reading = rt::blocking("log-read", move || {
             let mut count = files.read(&mut buffer);
@@ -83,14 +83,14 @@ async fn run(log: Log, sender: &mut Sender, runtime: &dyn Runtime) -> io::Result
             (files, buffer, count)
         });
         let count;
-        (files, buffer, count) = reading.await.map_err(|_| io::Error::other("the reader is gone"))?;
+        (files, buffer, count) = reading.await.map_err(|_| io::Error::other("the log reader task was aborted"))?;
         let mut out = Vec::new();
         match count? {
             0 if last => break,
             0 => {
-                if rt::now().since(looked) >= Duration::from_millis(LOG_STATE_EVERY) {
+                if rt::now().since(checked_at) >= Duration::from_millis(LOG_STATE_EVERY) {
                     last = ended(runtime, &uid, &container).await;
-                    looked = rt::now();
+                    checked_at = rt::now();
                 }
                 if !last {
                     rt::sleep(Duration::from_millis(LOG_FOLLOW_EVERY)).await;
@@ -117,7 +117,7 @@ async fn write(sender: &mut Sender, bytes: &[u8]) -> io::Result<()> {
     rt::timeout(Duration::from_millis(STREAM_IDLE_MAX), writing).await.ok_or_else(late)?
 }
 
-/// True if the container runs no more, or is gone. A runtime that does not answer now is asked again later.
+/// Whether the container has exited or was removed. False on a runtime error, so that the check is repeated.
 async fn ended(runtime: &dyn Runtime, uid: &str, container: &str) -> bool {
     let Ok(views) = runtime.list(Some(uid)).await else { return false };
     let mut all = views.iter().flat_map(|view| &view.containers);

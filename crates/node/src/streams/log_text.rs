@@ -1,26 +1,26 @@
-//! A log in the CRI's format becomes the text that a person reads: pieces joined, old lines left out, cut at its limit. Pure.
+//! Decodes a CRI log into plain text: joins partial records and applies the client's options. Pure.
 use crate::limits::LOG_JOIN_MAX;
 use api::revision::Millis;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct LogOptions {
     /// Milliseconds since the epoch; older lines are left out.
     pub(super) since: Option<u64>,
     pub(super) timestamps: bool,
-    /// Bytes of text at most.
+    /// `limitBytes`.
     pub(super) limit: Option<u64>,
-    /// Whole lines at the beginning that are left out.
+    /// The number of leading lines to skip.
     pub(super) skip: u64,
 }
 
-/// Reads records as they come, in any pieces.
+/// Decodes records from chunks of any size.
 #[derive(Debug, Default)]
-pub(super) struct Text {
-    wanted: Wanted,
-    /// What stands without a line's end.
+pub(super) struct LogDecoder {
+    options: LogOptions,
+    /// Input after the last newline.
     rest: Vec<u8>,
-    /// A record longer than any may be is being passed over.
-    lost: bool,
+    /// An oversized record is being skipped.
+    skipping: bool,
     /// Unfinished lines of stdout and stderr.
     unfinished: [Option<Line>; 2],
 }
@@ -29,35 +29,35 @@ pub(super) struct Text {
 struct Line {
     stamp: Vec<u8>,
     text: Vec<u8>,
-    /// Its beginning went out already.
+    /// The start of the line was already sent.
     begun: bool,
 }
 
 struct Record<'a> {
     stamp: &'a [u8],
-    error: bool,
+    is_stderr: bool,
     full: bool,
     text: &'a [u8],
 }
 
-impl Text {
-    pub(super) fn new(wanted: Wanted) -> Self {
-        Self { wanted, ..Self::default() }
+impl LogDecoder {
+    pub(super) fn new(options: LogOptions) -> Self {
+        Self { options, ..Self::default() }
     }
 
-    /// As much as was asked for has been given.
+    /// Whether the byte limit is reached.
     pub(super) fn full(&self) -> bool {
-        self.wanted.limit == Some(0)
+        self.options.limit == Some(0)
     }
 
-    /// Takes the next bytes of the files; adds text to `out`.
+    /// Decodes the next chunk and appends the text to `out`.
     pub(super) fn take(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             let Some(piece) = piece.strip_suffix(b"\n") else {
                 self.rest.extend_from_slice(piece);
                 if self.rest.len() > LOG_JOIN_MAX {
                     self.rest.clear();
-                    self.lost = true;
+                    self.skipping = true;
                 }
                 continue;
             };
@@ -71,7 +71,7 @@ impl Text {
         }
     }
 
-    /// The log has ended: lines whose last piece never came go out as they are.
+    /// Flushes unfinished lines at the end of the log.
     pub(super) fn end(&mut self, out: &mut Vec<u8>) {
         for side in 0..2 {
             if let Some(line) = self.unfinished[side].take() {
@@ -81,18 +81,18 @@ impl Text {
     }
 
     fn record(&mut self, line: &[u8], out: &mut Vec<u8>) {
-        // What follows a lost beginning is a piece of it.
-        let lost = std::mem::take(&mut self.lost);
-        let Some(record) = read(line).filter(|_| !lost) else { return };
-        if self.wanted.skip > 0 {
-            self.wanted.skip -= u64::from(record.full);
+        // Skip the rest of an oversized record.
+        let skipping = std::mem::take(&mut self.skipping);
+        let Some(record) = parse_record(line).filter(|_| !skipping) else { return };
+        if self.options.skip > 0 {
+            self.options.skip -= u64::from(record.full);
             return;
         }
-        if self.wanted.since.is_some_and(|since| older(record.stamp, since)) {
+        if self.options.since.is_some_and(|since| is_older(record.stamp, since)) {
             return;
         }
         let fresh = || Line { stamp: record.stamp.to_vec(), text: Vec::new(), begun: false };
-        let side = usize::from(record.error);
+        let side = usize::from(record.is_stderr);
         let mut line = self.unfinished[side].take().unwrap_or_else(fresh);
         line.text.extend_from_slice(record.text);
         if record.full {
@@ -108,7 +108,7 @@ impl Text {
 
     fn put(&mut self, line: Line, full: bool, out: &mut Vec<u8>) {
         let before = out.len();
-        if self.wanted.timestamps && !line.begun {
+        if self.options.timestamps && !line.begun {
             out.extend_from_slice(&line.stamp);
             out.push(b' ');
         }
@@ -116,33 +116,33 @@ impl Text {
         if full {
             out.push(b'\n');
         }
-        if let Some(left) = &mut self.wanted.limit {
-            let room = usize::try_from(*left).unwrap_or(usize::MAX);
-            out.truncate(before.saturating_add(room));
+        if let Some(left) = &mut self.options.limit {
+            let remaining = usize::try_from(*left).unwrap_or(usize::MAX);
+            out.truncate(before.saturating_add(remaining));
             *left -= (out.len() - before) as u64;
         }
     }
 }
 
-/// Counts the lines of a log that comes in any pieces.
+/// Counts the lines of a log from chunks of any size.
 #[derive(Debug, Default)]
-pub(super) struct Lines {
+pub(super) struct LineCounter {
     whole: u64,
-    /// The newest record is a piece of a line that has no end yet.
+    /// The last record is partial.
     open: bool,
-    /// The beginning of a record whose end has not come.
+    /// The start of an incomplete record.
     rest: Vec<u8>,
 }
 
-impl Lines {
+impl LineCounter {
     pub(super) fn take(&mut self, bytes: &[u8]) {
         /// Enough of a record to see its tag.
         const BEGINNING: usize = 128;
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let room = BEGINNING.saturating_sub(self.rest.len());
-            self.rest.extend_from_slice(&piece[..piece.len().min(room)]);
+            let remaining = BEGINNING.saturating_sub(self.rest.len());
+            self.rest.extend_from_slice(&piece[..piece.len().min(remaining)]);
             if piece.last() == Some(&b'\n') {
-                if let Some(record) = read(self.rest.strip_suffix(b"\n").unwrap_or(&self.rest)) {
+                if let Some(record) = parse_record(self.rest.strip_suffix(b"\n").unwrap_or(&self.rest)) {
                     self.whole += u64::from(record.full);
                     self.open = !record.full;
                 }
@@ -151,19 +151,19 @@ impl Lines {
         }
     }
 
-    /// A last line without an end counts too.
+    /// Includes an unterminated last line.
     pub(super) fn count(&self) -> u64 {
         self.whole + u64::from(self.open)
     }
 }
 
-/// `STAMP stdout F text`; `None` if it is not that.
-fn read(line: &[u8]) -> Option<Record<'_>> {
+/// Parses `TIMESTAMP stdout F text`.
+fn parse_record(line: &[u8]) -> Option<Record<'_>> {
     let cut = |bytes: &'_ [u8]| -> Option<usize> { bytes.iter().position(|byte| *byte == b' ') };
     let at = cut(line).filter(|at| *at > 0)?;
     let (stamp, rest) = (&line[..at], &line[at + 1..]);
     let at = cut(rest)?;
-    let error = match &rest[..at] {
+    let is_stderr = match &rest[..at] {
         b"stdout" => false,
         b"stderr" => true,
         _ => return None,
@@ -178,10 +178,10 @@ fn read(line: &[u8]) -> Option<Record<'_>> {
         Some(b"P") => false,
         _ => return None,
     };
-    Some(Record { stamp, error, full, text })
+    Some(Record { stamp, is_stderr, full, text })
 }
 
-fn older(stamp: &[u8], since: u64) -> bool {
+fn is_older(stamp: &[u8], since: u64) -> bool {
     std::str::from_utf8(stamp).ok().and_then(Millis::parse).is_some_and(|stamp| stamp.0 < since)
 }
 
@@ -201,8 +201,8 @@ not a record
 2024-01-01T00:00:06.000000000Z stdout P open
 ";
 
-    fn read_in(pieces: usize, wanted: &Wanted) -> String {
-        let (mut text, mut out) = (Text::new(wanted.clone()), Vec::new());
+    fn read_in(pieces: usize, options: &LogOptions) -> String {
+        let (mut text, mut out) = (LogDecoder::new(options.clone()), Vec::new());
         LOG.as_bytes().chunks(pieces).for_each(|piece| text.take(piece, &mut out));
         text.end(&mut out);
         String::from_utf8(out).expect("text")
@@ -211,31 +211,31 @@ not a record
     #[test]
     fn text_of_a_log() {
         let at = |text: &str| Millis::parse(text).map(|millis| millis.0);
-        let none = Wanted::default;
+        let none = LogOptions::default;
         let table = [
             (none(), "one\noops\ntwo\nthree  spaces \n\n\nopen"),
-            (Wanted { skip: 3, ..none() }, "three  spaces \n\n\nopen"),
+            (LogOptions { skip: 3, ..none() }, "three  spaces \n\n\nopen"),
             (
-                Wanted { skip: 4, timestamps: true, limit: Some(40), ..none() },
+                LogOptions { skip: 4, timestamps: true, limit: Some(40), ..none() },
                 "2024-01-01T00:00:04.000000000Z \n2024-01-",
             ),
-            (Wanted { skip: 6, ..none() }, "open"),
-            (Wanted { skip: 99, ..none() }, ""),
-            (Wanted { limit: Some(5), ..none() }, "one\no"),
-            (Wanted { limit: Some(0), ..none() }, ""),
-            (Wanted { since: at("2024-01-01T00:00:03Z"), ..none() }, "three  spaces \n\n\nopen"),
+            (LogOptions { skip: 6, ..none() }, "open"),
+            (LogOptions { skip: 99, ..none() }, ""),
+            (LogOptions { limit: Some(5), ..none() }, "one\no"),
+            (LogOptions { limit: Some(0), ..none() }, ""),
+            (LogOptions { since: at("2024-01-01T00:00:03Z"), ..none() }, "three  spaces \n\n\nopen"),
             (
-                Wanted { since: at("2024-01-01T00:00:05Z"), timestamps: true, ..none() },
+                LogOptions { since: at("2024-01-01T00:00:05Z"), timestamps: true, ..none() },
                 "2024-01-01T00:00:05.000000000Z \n2024-01-01T00:00:06.000000000Z open",
             ),
         ];
-        for (wanted, expected) in table {
+        for (options, expected) in table {
             for pieces in [1, 7, 50, 10_000] {
-                assert_eq!(read_in(pieces, &wanted), expected, "{wanted:?} in pieces of {pieces}");
+                assert_eq!(read_in(pieces, &options), expected, "{options:?} in pieces of {pieces}");
             }
         }
         for pieces in [1, 7, 10_000] {
-            let mut lines = Lines::default();
+            let mut lines = LineCounter::default();
             LOG.as_bytes().chunks(pieces).for_each(|piece| lines.take(piece));
             assert_eq!(lines.count(), 7, "in pieces of {pieces}");
         }
@@ -246,15 +246,15 @@ not a record
         let piece = "x".repeat(16 * 1024);
         let record = |tag: &str| format!("2024-01-01T00:00:00Z stdout {tag} {piece}\n");
         let pieces = LOG_JOIN_MAX / piece.len() + 2;
-        let wanted = Wanted { timestamps: true, ..Wanted::default() };
-        let (mut text, mut out) = (Text::new(wanted), Vec::new());
+        let options = LogOptions { timestamps: true, ..LogOptions::default() };
+        let (mut text, mut out) = (LogDecoder::new(options), Vec::new());
         for _ in 1..pieces {
             text.take(record("P").as_bytes(), &mut out);
         }
         assert!(!out.is_empty(), "it does not wait for ever");
         text.take(record("F").as_bytes(), &mut out);
         assert_eq!(out.len(), "2024-01-01T00:00:00Z ".len() + pieces * piece.len() + 1);
-        // Bytes without any line's end are passed over, and what follows is read again.
+        // An oversized record is skipped, and decoding resumes after it.
         let before = out.len();
         text.take(&vec![b'y'; LOG_JOIN_MAX + 1], &mut out);
         text.take(b"yy\n2024-01-01T00:00:00Z stdout F z\n", &mut out);

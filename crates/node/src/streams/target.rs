@@ -1,9 +1,8 @@
-//! Which sandbox and which attempt of a container is meant, and Kubernetes' words where there is none. It asks the runtime
-//! what there is and changes nothing.
+//! Finds the sandbox and container attempt that a stream refers to, or returns the kubelet's error message.
 use crate::runtime::{ContainerView, Runtime, SandboxView};
 use link::message::StreamReply;
 
-/// The pod that a member names. Without a uid: the newest of that name.
+/// The requested pod. Without a UID, the newest pod of that name.
 pub(super) struct Target {
     pub(super) namespace: String,
     pub(super) pod: String,
@@ -15,10 +14,13 @@ pub(super) fn refuse(code: u16, message: &str) -> StreamReply {
 }
 
 impl Target {
-    /// Sandboxes of the pod, the newest last; none if it has none here.
+    /// The pod's sandboxes on this node, newest last.
     pub(super) async fn sandboxes(&self, runtime: &dyn Runtime) -> Result<Vec<SandboxView>, StreamReply> {
         let uid = Some(self.uid.as_str()).filter(|uid| !uid.is_empty());
-        let all = runtime.list(uid).await.map_err(|why| refuse(500, &format!("looking for the pod: {why}")))?;
+        let all = runtime
+            .list(uid)
+            .await
+            .map_err(|error| refuse(500, &format!("cannot list the pod's sandboxes: {error}")))?;
         Ok(self.of(all))
     }
 
@@ -40,13 +42,13 @@ impl Target {
 fn attempts(sandboxes: &[SandboxView], container: &str) -> Vec<ContainerView> {
     let all = sandboxes.iter().flat_map(|sandbox| &sandbox.containers);
     let mut attempts: Vec<ContainerView> = all.filter(|view| view.name == container).cloned().collect();
-    // Stable: attempts of one number stand in the order of their sandboxes.
+    // The sort is stable, so equal attempt numbers stay in sandbox order.
     attempts.sort_by_key(|view| view.attempt);
     attempts
 }
 
-/// The attempt whose log is asked for. An attempt that failed is "the previous one" too while the next has not been made.
-pub(super) fn logged(
+/// The attempt whose log is requested. A failed attempt also counts as `previous` until the next one starts.
+pub(super) fn log_source(
     sandboxes: &[SandboxView],
     target: &Target,
     container: &str,
@@ -72,14 +74,14 @@ pub(super) fn logged(
     newest.ok_or_else(words)
 }
 
-/// The attempt that runs.
+/// The running attempt.
 pub(super) fn running(
     sandboxes: &[SandboxView],
     target: &Target,
     container: &str,
 ) -> Result<ContainerView, StreamReply> {
     if sandboxes.is_empty() {
-        return Err(refuse(404, &format!("pod \"{}\" has nothing on this node", target.pod)));
+        return Err(refuse(404, &format!("pod \"{}\" has no sandbox on this node", target.pod)));
     }
     let newest = attempts(sandboxes, container).pop();
     let newest = newest.ok_or_else(|| refuse(404, &format!("container not found (\"{container}\")")))?;
@@ -90,7 +92,7 @@ pub(super) fn running(
     Ok(newest)
 }
 
-/// The sandbox that a port can be reached in.
+/// The newest sandbox, if it is running.
 pub(super) fn ready<'a>(sandboxes: &'a [SandboxView], target: &Target) -> Result<&'a SandboxView, StreamReply> {
     let (pod, namespace) = (&target.pod, &target.namespace);
     let newest = sandboxes.last().ok_or_else(|| refuse(404, &format!("pod not found (\"{pod}_{namespace}\")")))?;
@@ -100,7 +102,7 @@ pub(super) fn ready<'a>(sandboxes: &'a [SandboxView], target: &Target) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::End;
+    use crate::runtime::ContainerExit;
 
     fn attempt(number: u32, started: bool, code: Option<i32>) -> ContainerView {
         ContainerView {
@@ -108,7 +110,7 @@ mod tests {
             name: "c".into(),
             attempt: number,
             started: started.then_some(1),
-            end: code.map(|code| End { code, ..End::default() }),
+            end: code.map(|code| ContainerExit { code, ..ContainerExit::default() }),
             ..ContainerView::default()
         }
     }
@@ -141,13 +143,13 @@ mod tests {
         for (at, (containers, now, previous, runs)) in table.into_iter().enumerate() {
             let views = [SandboxView { containers, ..SandboxView::default() }];
             let own = |answer: Result<&str, &str>| answer.map(str::to_owned).map_err(str::to_owned);
-            assert_eq!(words(logged(&views, &target, "c", false)), own(now), "log of {at}");
-            assert_eq!(words(logged(&views, &target, "c", true)), own(previous), "previous of {at}");
+            assert_eq!(words(log_source(&views, &target, "c", false)), own(now), "log of {at}");
+            assert_eq!(words(log_source(&views, &target, "c", true)), own(previous), "previous of {at}");
             assert_eq!(words(running(&views, &target, "c")), own(runs), "running of {at}");
         }
         let other = ContainerView { name: "init".into(), ..attempt(0, true, None) };
         let views = [SandboxView { containers: vec![other], ..SandboxView::default() }];
-        assert!(words(logged(&views, &target, "c", false)).is_err_and(|why| why.ends_with("PodInitializing")));
+        assert!(words(log_source(&views, &target, "c", false)).is_err_and(|error| error.ends_with("PodInitializing")));
     }
 
     #[test]

@@ -1,5 +1,4 @@
-//! `emptyDir`: a directory that lives as long as its pod, on the disk or in memory. It never touches one that is there: what
-//! a container made of it, modes included, is the container's.
+//! `emptyDir` volumes on disk or in memory. An existing volume is never changed, not even its mode.
 use super::mount;
 use crate::pod::resources::thousandths;
 use crate::pod::spec::{EmptyDir, Quantity};
@@ -7,17 +6,21 @@ use std::io;
 use std::path::Path;
 
 /// # Errors
-/// In words: the medium is unknown, the limit is no quantity, or the kernel refuses.
-pub(super) fn make(place: &Path, empty: &EmptyDir, group: Option<u32>) -> Result<(), String> {
-    let fresh = std::fs::symlink_metadata(place).is_err();
-    let made = || directory(place, group).map_err(|why| format!("{}: {why}", place.display()));
+/// If the medium is unsupported, the size limit is invalid, or a system call fails.
+pub(super) fn make(mount_point: &Path, empty: &EmptyDir, group: Option<u32>) -> Result<(), String> {
+    let fresh = std::fs::symlink_metadata(mount_point).is_err();
+    let made = || directory(mount_point, group).map_err(|error| format!("{}: {error}", mount_point.display()));
     match empty.medium.as_str() {
         "" => made(),
         "Memory" => {
             let limit = empty.size_limit.as_ref().map(bytes).transpose()?;
             made()?;
-            if mount::root() && !mount::mounted(place)? && !mount::memory(place, mode(group), group, limit)? && fresh {
-                tracing::warn!(volume = %place.display(), "no tmpfs may be mounted here: the volume is on the disk");
+            if mount::is_root()
+                && !mount::mounted(mount_point)?
+                && !mount::tmpfs(mount_point, mode(group), group, limit)?
+                && fresh
+            {
+                tracing::warn!(volume = %mount_point.display(), "mounting tmpfs is not permitted: an emptyDir with medium Memory is stored on disk");
             }
             Ok(())
         }
@@ -27,28 +30,28 @@ pub(super) fn make(place: &Path, empty: &EmptyDir, group: Option<u32>) -> Result
 
 fn bytes(limit: &Quantity) -> Result<u64, String> {
     let bytes = thousandths(limit).and_then(|limit| u64::try_from(limit / 1_000).ok());
-    bytes.ok_or_else(|| "sizeLimit is no quantity of bytes".into())
+    bytes.ok_or_else(|| "sizeLimit is not a valid number of bytes".into())
 }
 
-/// Whoever the container runs as may write; what is made inside belongs to the group too.
+/// Writable by any user. With `fsGroup`, new files inherit the group.
 fn mode(group: Option<u32>) -> u32 {
     if group.is_some() { 0o2777 } else { 0o777 }
 }
 
-/// Made beside and moved, so that one that is there is whole.
-fn directory(place: &Path, group: Option<u32>) -> io::Result<()> {
-    match std::fs::symlink_metadata(place) {
+/// Creates the directory under a temporary name and renames it, so that it never has a wrong owner or mode.
+fn directory(mount_point: &Path, group: Option<u32>) -> io::Result<()> {
+    match std::fs::symlink_metadata(mount_point) {
         Ok(meta) if meta.is_dir() => return Ok(()),
         Ok(_) => return Err(io::ErrorKind::NotADirectory.into()),
-        Err(why) if why.kind() == io::ErrorKind::NotFound => {}
-        Err(why) => return Err(why),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
     }
-    let name = place.file_name().unwrap_or_default().to_string_lossy();
-    let beside = place.with_file_name(format!(".{name}.new"));
-    mount::directory(&beside, 0o755)?;
+    let name = mount_point.file_name().unwrap_or_default().to_string_lossy();
+    let temporary = mount_point.with_file_name(format!(".{name}.new"));
+    mount::directory(&temporary, 0o755)?;
     if group.is_some() {
-        std::os::unix::fs::lchown(&beside, None, group)?;
+        std::os::unix::fs::lchown(&temporary, None, group)?;
     }
-    mount::directory(&beside, mode(group))?;
-    std::fs::rename(&beside, place)
+    mount::directory(&temporary, mode(group))?;
+    std::fs::rename(&temporary, mount_point)
 }

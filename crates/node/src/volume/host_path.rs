@@ -1,5 +1,4 @@
-//! `hostPath`: the machine's own files, checked against the type that the pod says they have. It makes only what the type
-//! asks to be made, and removes nothing.
+//! `hostPath` volumes: checks the path's type, and creates the path if the type allows it. Nothing is ever removed.
 use crate::pod::spec::HostPath;
 use std::fs::{File, FileType};
 use std::io::ErrorKind;
@@ -7,17 +6,17 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Component, Path};
 
 /// # Errors
-/// In Kubernetes' words, if what is there is of another type.
+/// The kubelet's message if the path has another type.
 pub(super) fn check(host: &HostPath) -> Result<(), String> {
     let path = Path::new(&host.path);
     if !path.is_absolute() || path.components().any(|part| part == Component::ParentDir) || host.path.contains('\0') {
-        return Err(format!("hostPath {:?} is no absolute path without '..'", host.path));
+        return Err(format!("hostPath {:?} must be an absolute path without '..'", host.path));
     }
-    let failed = |why: std::io::Error| format!("hostPath {}: {why}", path.display());
+    let failed = |error: std::io::Error| format!("hostPath {}: {error}", path.display());
     let kind: Option<FileType> = match std::fs::metadata(path) {
         Ok(meta) => Some(meta.file_type()),
-        Err(why) if matches!(why.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
-        Err(why) => return Err(failed(why)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
+        Err(error) => return Err(failed(error)),
     };
     let must = |fine: fn(&FileType) -> bool, words: &str| match kind.as_ref().is_some_and(fine) {
         true => Ok(()),

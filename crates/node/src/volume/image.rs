@@ -1,4 +1,4 @@
-//! `image`: the files of an image, read-only. The image is here already; its layers are mounted over one another.
+//! `image` volumes: a read-only overlay of a local image's layers.
 use super::mount;
 use crate::runtime::process;
 use nix::fcntl::OFlag;
@@ -8,34 +8,35 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// `layers`: top first; `None`: the image is not here. A volume that is there stays as it is.
+/// `layers` are top first, or `None` if the image is not pulled yet. An existing volume is kept.
 ///
 /// # Errors
-/// In words, if there are no layers or the kernel refuses.
-pub(super) fn make(place: &Path, layers: Option<&[PathBuf]>) -> Result<(), String> {
-    let failed = |why: io::Error| format!("{}: {why}", place.display());
-    let there = if mount::root() { mount::mounted(place)? } else { place.is_dir() };
-    if there {
+/// If there are no layers or a system call fails.
+pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(), String> {
+    let failed = |error: io::Error| format!("{}: {error}", mount_point.display());
+    let exists = if mount::is_root() { mount::mounted(mount_point)? } else { mount_point.is_dir() };
+    if exists {
         return Ok(());
     }
-    let layers = layers.filter(|layers| !layers.is_empty()).ok_or("its image is not here")?;
-    if mount::root() {
-        mount::directory(place, 0o755).map_err(failed)?;
-        // An overlay without an upper directory has two lower ones at least.
-        let none = place.with_file_name(".none");
+    let layers = layers.filter(|layers| !layers.is_empty()).ok_or("its image is not pulled yet")?;
+    if mount::is_root() {
+        mount::directory(mount_point, 0o755).map_err(failed)?;
+        // An overlay without an upper directory needs at least two lower ones.
+        let none = mount_point.with_file_name(".none");
         mount::directory(&none, 0o755).map_err(failed)?;
         let opened = layers.iter().chain([&none]).map(|layer| open(layer)).collect::<io::Result<Vec<_>>>();
-        // A mount's options have one page: the layers' paths are too long for it.
+        // Use descriptors, because full paths may not fit into one page of mount options.
         let opened = opened.map_err(failed)?;
         let lowers: Vec<String> = opened.iter().map(|layer| format!("/proc/self/fd/{}", layer.as_raw_fd())).collect();
-        if mount::overlay(place, &lowers)? {
+        if mount::overlay(mount_point, &lowers)? {
             return Ok(());
         }
     }
-    // Who may not mount copies; made beside and moved, so that one that is there is whole.
-    let beside = place.with_file_name(format!(".{}.new", place.file_name().unwrap_or_default().to_string_lossy()));
-    let copied = layers.iter().rev().try_for_each(|layer| process::merge(layer, &beside));
-    copied.and_then(|()| std::fs::rename(&beside, place)).map_err(failed)
+    // Mounting is not allowed: copy the layers, and rename so that the volume appears atomically.
+    let temporary =
+        mount_point.with_file_name(format!(".{}.new", mount_point.file_name().unwrap_or_default().to_string_lossy()));
+    let copied = layers.iter().rev().try_for_each(|layer| process::merge(layer, &temporary));
+    copied.and_then(|()| std::fs::rename(&temporary, mount_point)).map_err(failed)
 }
 
 fn open(layer: &Path) -> io::Result<File> {

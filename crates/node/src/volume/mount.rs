@@ -1,4 +1,4 @@
-//! Mounts of the agent's own: tmpfs, bound sub paths, and what is mounted below a directory. It decides nothing about them.
+//! Mount operations for volumes: tmpfs, overlay, bind mounts and the mount table.
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::fs::{File, Permissions};
@@ -8,24 +8,24 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-pub(super) fn root() -> bool {
+pub(super) fn is_root() -> bool {
     nix::unistd::geteuid().is_root()
 }
 
-/// A directory with exactly this mode, made if it is missing; a link in its place is refused.
+/// Ensures a directory with exactly this mode. A symlink at `path` is an error.
 pub(super) fn directory(path: &Path, mode: u32) -> io::Result<()> {
     match std::fs::symlink_metadata(path) {
         Ok(meta) if !meta.is_dir() => return Err(io::Error::from(ErrorKind::NotADirectory)),
         Ok(meta) if meta.permissions().mode() & 0o7777 == mode => return Ok(()),
         Ok(_) => {}
-        Err(why) if why.kind() == ErrorKind::NotFound => std::fs::create_dir_all(path)?,
-        Err(why) => return Err(why),
+        Err(error) if error.kind() == ErrorKind::NotFound => std::fs::create_dir_all(path)?,
+        Err(error) => return Err(error),
     }
     std::fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// Mounts a file system in memory; no limit: the kernel's own. False if that is not allowed here.
-pub(super) fn memory(place: &Path, mode: u32, group: Option<u32>, limit: Option<u64>) -> Result<bool, String> {
+/// Mounts a tmpfs, of the kernel's default size if there is no limit. Returns false if mounting is not permitted.
+pub(super) fn tmpfs(mount_point: &Path, mode: u32, group: Option<u32>, limit: Option<u64>) -> Result<bool, String> {
     let mut options = format!("mode={mode:04o}");
     if let Some(group) = group {
         options += &format!(",gid={group}");
@@ -34,13 +34,13 @@ pub(super) fn memory(place: &Path, mode: u32, group: Option<u32>, limit: Option<
         options += &format!(",size={bytes}");
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    allowed(mount(Some("tmpfs"), place, Some("tmpfs"), flags, Some(options.as_str())), place)
+    allowed(mount(Some("tmpfs"), mount_point, Some("tmpfs"), flags, Some(options.as_str())), mount_point)
 }
 
-/// Lets mounts that are made below `dir` later appear in the mount namespaces of pods that run already: a shim has one of its own,
-/// and receives only what is mounted below a shared mount. On machines with systemd all mounts are.
+/// Makes `dir` a shared mount, so that later mounts under it propagate into the mount namespaces of running shims. With
+/// systemd all mounts are shared already.
 pub(super) fn share(dir: &Path) -> Result<(), String> {
-    if !root() || shared(dir)? {
+    if !is_root() || shared(dir)? {
         return Ok(());
     }
     let none = None::<&str>;
@@ -51,66 +51,66 @@ pub(super) fn share(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Mounts directories over one another, the first on top, for reading only. False if that is not allowed here.
-pub(super) fn overlay(place: &Path, lowers: &[String]) -> Result<bool, String> {
+/// Mounts a read-only overlay, the first directory on top. Returns false if mounting is not permitted.
+pub(super) fn overlay(mount_point: &Path, lowers: &[String]) -> Result<bool, String> {
     let options = format!("lowerdir={}", lowers.join(":"));
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    allowed(mount(Some("overlay"), place, Some("overlay"), flags, Some(options.as_str())), place)
+    allowed(mount(Some("overlay"), mount_point, Some("overlay"), flags, Some(options.as_str())), mount_point)
 }
 
-/// Binds what `handle` has open at `place`, in the stead of what was bound there. False if that is not allowed here.
-pub(super) fn bind(handle: &OwnedFd, place: &Path) -> Result<bool, String> {
-    let failed = |why: io::Error| format!("{}: {why}", place.display());
-    let meta = nix::sys::stat::fstat(handle).map_err(|why| failed(why.into()))?;
-    unmount_below(place)?;
-    let parent = place.parent().unwrap_or(place);
+/// Bind-mounts `handle`, replacing any previous mount. Returns false if mounting is not permitted.
+pub(super) fn bind(handle: &OwnedFd, mount_point: &Path) -> Result<bool, String> {
+    let failed = |error: io::Error| format!("{}: {error}", mount_point.display());
+    let meta = nix::sys::stat::fstat(handle).map_err(|error| failed(error.into()))?;
+    unmount_below(mount_point)?;
+    let parent = mount_point.parent().unwrap_or(mount_point);
     directory(parent, 0o755).map_err(failed)?;
     let is_dir = meta.st_mode & nix::libc::S_IFMT == nix::libc::S_IFDIR;
-    match std::fs::symlink_metadata(place) {
-        Ok(old) if old.is_dir() && !is_dir => std::fs::remove_dir(place).map_err(failed)?,
-        Ok(old) if !old.is_dir() && is_dir => std::fs::remove_file(place).map_err(failed)?,
+    match std::fs::symlink_metadata(mount_point) {
+        Ok(old) if old.is_dir() && !is_dir => std::fs::remove_dir(mount_point).map_err(failed)?,
+        Ok(old) if !old.is_dir() && is_dir => std::fs::remove_file(mount_point).map_err(failed)?,
         _ => {}
     }
     match is_dir {
-        true => directory(place, 0o755).map_err(failed)?,
-        false => File::options().create(true).append(true).open(place).map(|_| ()).map_err(failed)?,
+        true => directory(mount_point, 0o755).map_err(failed)?,
+        false => File::options().create(true).append(true).open(mount_point).map(|_| ()).map_err(failed)?,
     }
     let source = format!("/proc/self/fd/{}", handle.as_raw_fd());
-    allowed(mount(Some(source.as_str()), place, None::<&str>, MsFlags::MS_BIND, None::<&str>), place)
+    allowed(mount(Some(source.as_str()), mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>), mount_point)
 }
 
-fn allowed(done: nix::Result<()>, place: &Path) -> Result<bool, String> {
+fn allowed(done: nix::Result<()>, mount_point: &Path) -> Result<bool, String> {
     match done {
         Ok(()) => Ok(true),
         Err(Errno::EPERM | Errno::EACCES) => Ok(false),
-        Err(why) => Err(format!("mounting at {}: {why}", place.display())),
+        Err(error) => Err(format!("cannot mount at {}: {error}", mount_point.display())),
     }
 }
 
-/// True if `place` itself is a mount.
-pub(super) fn mounted(place: &Path) -> Result<bool, String> {
-    Ok(below(place)?.iter().any(|(_, itself)| *itself))
+/// Whether the path is a mount point.
+pub(super) fn mounted(mount_point: &Path) -> Result<bool, String> {
+    Ok(below(mount_point)?.iter().any(|(_, itself)| *itself))
 }
 
-/// Unmounts whatever is mounted at or below `dir`.
+/// Unmounts everything at or under `dir`.
 ///
 /// # Errors
-/// If something stays mounted.
+/// If a mount remains.
 pub(super) fn unmount_below(dir: &Path) -> Result<(), String> {
     // The table is in the order of mounting.
-    for (place, _) in below(dir)?.iter().rev() {
-        detach(place)?;
+    for (mount_point, _) in below(dir)?.iter().rev() {
+        detach(mount_point)?;
     }
     match below(dir)?.first() {
-        Some((place, _)) => Err(format!("{} is still mounted", place.display())),
+        Some((mount_point, _)) => Err(format!("{} is still mounted", mount_point.display())),
         None => Ok(()),
     }
 }
 
-fn detach(place: &Path) -> Result<(), String> {
-    match umount2(place, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
+fn detach(mount_point: &Path) -> Result<(), String> {
+    match umount2(mount_point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
         Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
-        Err(why) => Err(format!("unmounting {}: {why}", place.display())),
+        Err(error) => Err(format!("cannot unmount {}: {error}", mount_point.display())),
     }
 }
 
@@ -118,34 +118,37 @@ fn detach(place: &Path) -> Result<(), String> {
 fn below(dir: &Path) -> Result<Vec<(PathBuf, bool)>, String> {
     let dir = match dir.canonicalize() {
         Ok(dir) => dir,
-        Err(why) if why.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(why) => return Err(format!("{}: {why}", dir.display())),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(format!("{}: {error}", dir.display())),
     };
-    let places = table()?.into_iter().map(|(place, _)| place);
-    Ok(places.filter(|place| place.starts_with(&dir)).map(|place| (place.clone(), place == dir)).collect())
+    let mount_points = table()?.into_iter().map(|(mount_point, _)| mount_point);
+    Ok(mount_points
+        .filter(|mount_point| mount_point.starts_with(&dir))
+        .map(|mount_point| (mount_point.clone(), mount_point == dir))
+        .collect())
 }
 
 /// Whether the mount that holds `dir` is shared.
 pub(super) fn shared(dir: &Path) -> Result<bool, String> {
-    let dir = dir.canonicalize().map_err(|why| format!("{}: {why}", dir.display()))?;
-    let holding = table()?.into_iter().filter(|(place, _)| dir.starts_with(place));
-    // Of several at one place the last hides the others.
-    Ok(holding.max_by_key(|(place, _)| place.components().count()).is_some_and(|(_, shared)| shared))
+    let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
+    let holding = table()?.into_iter().filter(|(mount_point, _)| dir.starts_with(mount_point));
+    // Of several mounts at one path, the last is visible.
+    Ok(holding.max_by_key(|(mount_point, _)| mount_point.components().count()).is_some_and(|(_, shared)| shared))
 }
 
 /// Every mount in the order of mounting, and whether it is shared (proc_pid_mountinfo(5)).
 fn table() -> Result<Vec<(PathBuf, bool)>, String> {
-    let table = std::fs::read("/proc/self/mountinfo").map_err(|why| format!("reading the mounts: {why}"))?;
+    let table = std::fs::read("/proc/self/mountinfo").map_err(|error| format!("cannot read the mounts: {error}"))?;
     let read = |line: &[u8]| {
         let mut fields = line.split(|byte| *byte == b' ').skip(4);
-        let place = PathBuf::from(std::ffi::OsString::from_vec(unescaped(fields.next()?)));
+        let mount_point = PathBuf::from(std::ffi::OsString::from_vec(unescaped(fields.next()?)));
         let shared = fields.skip(1).take_while(|field| *field != b"-").any(|field| field.starts_with(b"shared:"));
-        Some((place, shared))
+        Some((mount_point, shared))
     };
     Ok(table.split(|byte| *byte == b'\n').filter_map(read).collect())
 }
 
-/// The table writes blanks and the like as `\040`.
+/// Decodes the octal escapes of mountinfo, such as `\040` for a space.
 fn unescaped(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;

@@ -1,28 +1,28 @@
-//! What a container can see and do, over the interface of runtimes alone.
-use crate::exam::{exec, sandbox, shell, until};
-use crate::ground::{Ground, cgroup_file, cgroup_value};
+//! Tests container isolation through the `Runtime` interface.
+use crate::runtime_contract::{exec, sandbox, shell, until};
+use crate::runtime_fixture::{RuntimeFixture, cgroup_file, cgroup_value};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::pod::env::Sources;
 use node::pod::resources::Limits;
 use node::pod::spec::Pod;
 use node::runtime::exec_output::collect;
-use node::runtime::{ContainerSpec, Dns, Mount, Profile, Propagation, Runtime, RuntimeError, SandboxSpec};
+use node::runtime::{ContainerSpec, Dns, Mount, Propagation, Runtime, RuntimeError, SandboxSpec, SeccompProfile};
 use node::volume::{Directory, Volumes as _};
 use serde_json::json;
 use std::time::Duration;
 
-/// Runs `script` in a container of its own; what it wrote, line by line.
-async fn said(
-    ground: &Ground,
+/// Runs `script` in a new container and returns its output lines.
+async fn run_script(
+    fixture: &RuntimeFixture,
     runtime: &dyn Runtime,
     name: &str,
     script: &str,
     change: fn(&mut ContainerSpec),
 ) -> Vec<String> {
     let uid = format!("{name}-{}", std::process::id());
-    let mut spec = shell(ground, name, script);
+    let mut spec = shell(fixture, name, script);
     change(&mut spec);
-    let sandbox = SandboxSpec { privileged: spec.privileged, ..sandbox(ground, &uid) };
+    let sandbox = SandboxSpec { privileged: spec.privileged, ..sandbox(fixture, &uid) };
     let id = runtime.run_sandbox(sandbox).await.expect("a sandbox");
     let made = runtime.create(&id, spec).await.expect("creates");
     runtime.start(&made).await.expect("starts");
@@ -33,40 +33,46 @@ async fn said(
 }
 
 /// Root in a container cannot reach the machine's disks and memory.
-pub(super) async fn devices(ground: &Ground, runtime: &dyn Runtime) {
+pub(super) async fn devices(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let script = "for place in /dev /tmp; do mknod $place/disk b 7 0; mknod $place/log c 1 11; \
         for name in disk log; do head -c 1 $place/$name > /dev/null 2>&1 || echo closed; done; done; \
         head -c 3 /dev/zero | wc -c; head -c 3 /dev/urandom | wc -c; ls /dev/loop0 > /dev/null 2>&1 || echo none";
     let closed = ["closed"; 4];
-    assert_eq!(said(ground, runtime, "devices", script, |_| ()).await, [&closed[..], &["3", "3", "none"]].concat());
-    let open =
-        said(ground, runtime, "machine", "head -c 1 /dev/kmsg > /dev/null 2>&1; : < /dev/kmsg && echo open", |spec| {
-            spec.privileged = true
-        });
+    assert_eq!(
+        run_script(fixture, runtime, "devices", script, |_| ()).await,
+        [&closed[..], &["3", "3", "none"]].concat()
+    );
+    let open = run_script(
+        fixture,
+        runtime,
+        "machine",
+        "head -c 1 /dev/kmsg > /dev/null 2>&1; : < /dev/kmsg && echo open",
+        |spec| spec.privileged = true,
+    );
     assert_eq!(open.await, ["open"]);
 }
 
-/// A program reads its limits where the machine shows its own, and cannot raise them.
-pub(super) async fn limits(ground: &Ground, runtime: &dyn Runtime) {
+/// A container can read its limits in `/sys/fs/cgroup`, but cannot change them.
+pub(super) async fn limits(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let script = "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes 2> /dev/null; \
         for file in memory.max memory/memory.limit_in_bytes; do [ ! -e $file ] || (echo 1 > $file) 2> /dev/null || echo kept; done";
-    let limited = said(ground, runtime, "limits", script, |spec| spec.memory_bytes = Some(64 << 20));
+    let limited = run_script(fixture, runtime, "limits", script, |spec| spec.memory_bytes = Some(64 << 20));
     assert_eq!(limited.await, ["67108864", "kept"]);
-    if ground.embedded() {
+    if fixture.embedded() {
         let processes = "cat /sys/fs/cgroup/pids.max /sys/fs/cgroup/pids/pids.max 2> /dev/null";
         let most = node::limits::CONTAINER_PROCESSES_MAX.to_string();
-        assert_eq!(said(ground, runtime, "processes", processes, |_| ()).await, [most]);
-        exhaustion(ground, runtime).await;
+        assert_eq!(run_script(fixture, runtime, "processes", processes, |_| ()).await, [most]);
+        exhaustion(fixture, runtime).await;
     }
 }
 
-/// A pod has the limits that it names itself, and the CPU shares of its containers together.
-pub(super) async fn pod_limits(ground: &Ground, runtime: &dyn Runtime) {
+/// A pod's cgroup has the pod-level limits and the sum of its containers' CPU shares.
+pub(super) async fn pod_limits(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("whole-{}", std::process::id());
     let limits = Limits { memory_bytes: Some(64 << 20), ..Limits::default() };
-    let id = runtime.run_sandbox(SandboxSpec { limits, ..sandbox(ground, &uid) }).await.expect("a sandbox");
+    let id = runtime.run_sandbox(SandboxSpec { limits, ..sandbox(fixture, &uid) }).await.expect("a sandbox");
     for name in ["one", "two"] {
-        let spec = ContainerSpec { cpu_shares: 512, ..shell(ground, name, "while :; do sleep 0.05; done") };
+        let spec = ContainerSpec { cpu_shares: 512, ..shell(fixture, name, "while :; do sleep 0.05; done") };
         let made = runtime.create(&id, spec).await.expect("creates");
         runtime.start(&made).await.expect("starts");
     }
@@ -77,23 +83,23 @@ pub(super) async fn pod_limits(ground: &Ground, runtime: &dyn Runtime) {
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// A container that starts processes without end, or takes memory without end, is stopped at its limit.
-async fn exhaustion(ground: &Ground, runtime: &dyn Runtime) {
+/// A fork bomb and a memory leak are stopped at the container's limits.
+async fn exhaustion(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("exhaustion-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     // Each process waits for a writer of the pipe. The inner shell ends when it cannot fork.
     let forks = "cd /sys/fs/cgroup; [ -e pids.max ] || cd pids; until grep -qx 50 pids.max; do sleep 0.05; done; mkfifo /tmp/pipe; \
         (while :; do : < /tmp/pipe & echo; done) > /tmp/forks 2> /tmp/error; \
         while read -r line; do forks=$((forks + 1)); done < /tmp/forks; read -r line < /tmp/error; echo $forks $line";
     // `tail` keeps the last line, and this one does not end.
-    let memory = ContainerSpec { memory_bytes: Some(16 << 20), ..shell(ground, "memory", "exec tail /dev/zero") };
+    let memory = ContainerSpec { memory_bytes: Some(16 << 20), ..shell(fixture, "memory", "exec tail /dev/zero") };
     let mut made = Vec::new();
-    for spec in [shell(ground, "forks", forks), memory] {
+    for spec in [shell(fixture, "forks", forks), memory] {
         let container = runtime.create(&id, spec).await.expect("creates");
         runtime.start(&container).await.expect("starts");
         made.push(container);
     }
-    // To start as many as a container may have would take minutes in an emulated machine.
+    // Reaching the real limit would take minutes in an emulated machine.
     std::fs::write(cgroup_file(&made[0], &["pids.max"]).expect("a limit"), "50").expect("lowers it");
     let done = until(runtime, &uid, "end", |view| view.containers.iter().all(|one| one.end.is_some())).await;
     let of = |id: &String| done.containers.iter().find(|one| one.id == *id).expect("it is there");
@@ -105,35 +111,37 @@ async fn exhaustion(ground: &Ground, runtime: &dyn Runtime) {
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// User, groups, capabilities and the seccomp filter are those that the pod names, for its program and for an exec.
-pub(super) async fn rights(ground: &Ground, runtime: &dyn Runtime) {
+/// The pod's user, groups, capabilities and seccomp filter apply to the container and to an exec.
+pub(super) async fn security_context(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let script = "id -u; id -G; grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/self/status | cut -f 2; unshare -U true 2> /dev/null || echo no";
-    let strict = said(ground, runtime, "rights", script, |spec| {
+    let strict = run_script(fixture, runtime, "rights", script, |spec| {
         (spec.user, spec.group, spec.groups) = (Some(1_000), Some(1_001), vec![2_000]);
         (spec.no_new_privileges, spec.capabilities_drop) = (true, vec!["ALL".into()]);
-        spec.seccomp = Some(Profile::RuntimeDefault);
+        spec.seccomp = Some(SeccompProfile::RuntimeDefault);
     });
     assert_eq!(strict.await, ["1000", "1001 2000", "0000000000000000", "1", "2", "no"]);
 
     let uid = format!("filter-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
-    let spec =
-        ContainerSpec { seccomp: Some(Profile::RuntimeDefault), ..shell(ground, "c", "while :; do sleep 0.05; done") };
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let spec = ContainerSpec {
+        seccomp: Some(SeccompProfile::RuntimeDefault),
+        ..shell(fixture, "c", "while :; do sleep 0.05; done")
+    };
     let made = runtime.create(&id, spec).await.expect("creates");
     runtime.start(&made).await.expect("starts");
     let script = "for process in self 1; do grep -E '^(CapEff|CapBnd|Seccomp):' /proc/$process/status | cut -f 2; cat /proc/$process/cgroup; done";
-    let said = collect(runtime.exec(&made, exec(&["/bin/sh", "-c", script], false)).await.expect("execs")).await;
-    let said = String::from_utf8(said.expect("collects").stdout).expect("text");
-    let lines: Vec<&str> = said.lines().collect();
+    let output = collect(runtime.exec(&made, exec(&["/bin/sh", "-c", script], false)).await.expect("execs")).await;
+    let output = String::from_utf8(output.expect("collects").stdout).expect("text");
+    let lines: Vec<&str> = output.lines().collect();
     let (of_exec, of_container) = lines.split_at(lines.len() / 2);
     assert_eq!((of_exec[2], of_exec), ("2", of_container), "an exec has the rights and the cgroup of its container");
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// A container that failed without a word is explained by the end of its log, if its pod wants that.
-pub(super) async fn last_words(ground: &Ground, runtime: &dyn Runtime) {
+/// With `FallbackToLogsOnError`, the end of the log becomes the termination message.
+pub(super) async fn termination_messages(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("words-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     let table = [
         ("log", "echo port is taken >&2; exit 4", true, "port is taken\n"),
         ("file", "echo noise; echo disk is full > /dev/termination-log; exit 3", true, "disk is full\n"),
@@ -142,9 +150,9 @@ pub(super) async fn last_words(ground: &Ground, runtime: &dyn Runtime) {
     ];
     for (index, (name, script, termination_log, message)) in (0..).zip(table) {
         let termination_path = "/dev/termination-log".into();
-        // Each is to be ended later than the one before, when memory runs out: that must not hinder its start.
+        // A lower OOM score than the previous container's must not prevent the start.
         let oom_score = 900 - index;
-        let spec = ContainerSpec { termination_log, termination_path, oom_score, ..shell(ground, name, script) };
+        let spec = ContainerSpec { termination_log, termination_path, oom_score, ..shell(fixture, name, script) };
         let made = runtime.create(&id, spec).await.expect("creates");
         runtime.start(&made).await.expect("starts");
         let ended = |view: &node::runtime::SandboxView| {
@@ -156,8 +164,8 @@ pub(super) async fn last_words(ground: &Ground, runtime: &dyn Runtime) {
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// What a pod calls itself and others, and whom it asks for names, in a network of its own and in the machine's.
-pub(super) async fn names(ground: &Ground, runtime: &dyn Runtime) {
+/// Hostname, `/etc/hosts` and `resolv.conf`, with and without `hostNetwork`.
+pub(super) async fn names(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     for host_network in [false, true] {
         let uid = format!("names-{host_network}-{}", std::process::id());
         let dns = Dns {
@@ -172,39 +180,39 @@ pub(super) async fn names(ground: &Ground, runtime: &dyn Runtime) {
             names: vec!["web-0.web.d.svc.cluster.local".into(), "web-0".into()],
             host_aliases: vec![("192.0.2.7".into(), vec!["old.lan".into(), "old".into()])],
             dns,
-            ..sandbox(ground, &uid)
+            ..sandbox(fixture, &uid)
         };
         let id = runtime.run_sandbox(spec).await.expect("a sandbox");
         let script = "echo $(hostname); echo $(sort /etc/resolv.conf); grep -c localhost /etc/hosts > /dev/null && echo localhost; \
             grep old.lan /etc/hosts; grep web-0 /etc/hosts";
-        let made = runtime.create(&id, shell(ground, "c", script)).await.expect("creates");
+        let made = runtime.create(&id, shell(fixture, "c", script)).await.expect("creates");
         runtime.start(&made).await.expect("starts");
         let done = until(runtime, &uid, "ends", |view| view.containers.iter().any(|one| one.end.is_some())).await;
         let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
         runtime.remove_sandbox(&id).await.expect("removes");
-        let said: Vec<&str> = log.lines().filter_map(|line| line.splitn(4, ' ').nth(3)).collect();
+        let output: Vec<&str> = log.lines().filter_map(|line| line.splitn(4, ' ').nth(3)).collect();
         let resolver =
             "nameserver 10.244.0.1 nameserver 192.0.2.53 options ndots:5 edns0 search d.svc.cluster.local lan";
         let own = done.ips.first().map(|ip| format!("{ip}\tweb-0.web.d.svc.cluster.local\tweb-0"));
         let own = own.filter(|_| !host_network);
         let hostname = if host_network { machine.as_str() } else { "web-0" };
         let expected = [hostname, resolver, "localhost", "192.0.2.7\told.lan\told"].into_iter().chain(own.as_deref());
-        assert_eq!(said, expected.collect::<Vec<_>>());
+        assert_eq!(output, expected.collect::<Vec<_>>());
     }
 }
 
-/// What is mounted by `subPath` is a part of the volume, though it is bound when the pod runs already.
-pub(super) async fn sub_paths(ground: &Ground, runtime: &dyn Runtime) {
-    let volumes = Directory::new(&ground.dir().join("volumes"));
+/// A `subPath` mount works even though it is bound after the sandbox has started.
+pub(super) async fn sub_paths(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let volumes = Directory::new(&fixture.dir().join("volumes"));
     let uid = format!("parts-{}", std::process::id());
     let pod = Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": uid}, "spec": {
         "volumes": [{"name": "v", "emptyDir": {}}], "containers": [{"name": "c", "volumeMounts": [
             {"name": "v", "mountPath": "/whole"}, {"name": "v", "mountPath": "/part", "subPath": "a/b"}]}]}}));
     let pod = pod.expect("a pod");
     volumes.make(&pod, &Sources::default()).expect("made");
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     let mounts = volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
-    let spec = ContainerSpec { mounts, ..shell(ground, "c", "echo here > /part/file; exec cat /whole/a/b/file") };
+    let spec = ContainerSpec { mounts, ..shell(fixture, "c", "echo here > /part/file; exec cat /whole/a/b/file") };
     let made = runtime.create(&id, spec).await.expect("creates");
     runtime.start(&made).await.expect("starts");
     let done = until(runtime, &uid, "ends", |view| view.containers.iter().any(|one| one.end.is_some())).await;
@@ -215,34 +223,34 @@ pub(super) async fn sub_paths(ground: &Ground, runtime: &dyn Runtime) {
     volumes.release().expect("releases");
 }
 
-/// Containers that share their processes see each other's, and end alone.
-pub(super) async fn shared_processes(ground: &Ground, runtime: &dyn Runtime) {
+/// Containers in a shared PID namespace see each other's processes and stop independently.
+pub(super) async fn shared_processes(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("shared-{}", std::process::id());
-    let spec = SandboxSpec { share_processes: true, ..sandbox(ground, &uid) };
+    let spec = SandboxSpec { share_processes: true, ..sandbox(fixture, &uid) };
     let id = runtime.run_sandbox(spec).await.expect("a sandbox");
     let script = "until pidof tail > /dev/null; do sleep 0.05; done; [ $$ = 1 ] || echo seen; ls /proc/1/root/ 2> /dev/null | grep etc";
     for (name, script) in [("looks", script), ("runs", "exec tail -f /dev/null")] {
-        let made = runtime.create(&id, shell(ground, name, script)).await.expect("creates");
+        let made = runtime.create(&id, shell(fixture, name, script)).await.expect("creates");
         runtime.start(&made).await.expect("starts");
     }
     let done = until(runtime, &uid, "ends", |view| view.containers[0].end.is_some()).await;
     let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
     assert!(log.contains(" stdout F seen\n"), "{log}");
-    if ground.embedded() {
+    if fixture.embedded() {
         assert_eq!(log.lines().count(), 1, "the first process shows nothing of the machine: {log}");
     }
     assert!(done.containers[1].end.is_none(), "the other runs on");
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// A container that names a target sees its processes; without a target that runs it is not made.
-pub(super) async fn target(ground: &Ground, runtime: &dyn Runtime) {
+/// A container sees the processes of its target. It cannot be created unless the target is running.
+pub(super) async fn target(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("target-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     let script = "until pidof tail > /dev/null; do sleep 0.05; done; ls /proc/1/root/etc > /dev/null && echo seen";
-    let debugger = || ContainerSpec { target: "runs".into(), ..shell(ground, "looks", script) };
+    let debugger = || ContainerSpec { target: "runs".into(), ..shell(fixture, "looks", script) };
     assert!(matches!(runtime.create(&id, debugger()).await, Err(RuntimeError::Config(_))));
-    for spec in [shell(ground, "runs", "exec tail -f /dev/null"), debugger()] {
+    for spec in [shell(fixture, "runs", "exec tail -f /dev/null"), debugger()] {
         let made = runtime.create(&id, spec).await.expect("creates");
         runtime.start(&made).await.expect("starts");
     }
@@ -252,16 +260,16 @@ pub(super) async fn target(ground: &Ground, runtime: &dyn Runtime) {
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// Mounts that are made later reach the other side of a volume as its propagation says.
-pub(super) async fn propagation(ground: &Ground, runtime: &dyn Runtime) {
-    let (source, none) = (ground.dir().join("propagation"), None::<&str>);
+/// Later mounts propagate according to `mountPropagation`.
+pub(super) async fn propagation(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let (source, none) = (fixture.dir().join("propagation"), None::<&str>);
     for name in ["in", "out"] {
         std::fs::create_dir_all(source.join(name)).expect("made");
     }
     mount(Some(&source), &source, none, MsFlags::MS_BIND, none).expect("binds");
     mount(none, &source, none, MsFlags::MS_SHARED, none).expect("shares");
     let uid = format!("ways-{}", std::process::id());
-    let spec = SandboxSpec { privileged: true, ..sandbox(ground, &uid) };
+    let spec = SandboxSpec { privileged: true, ..sandbox(fixture, &uid) };
     let id = runtime.run_sandbox(spec).await.expect("a sandbox");
     let ways =
         [("/none", Propagation::None), ("/from", Propagation::HostToContainer), ("/both", Propagation::Bidirectional)];
@@ -273,7 +281,7 @@ pub(super) async fn propagation(ground: &Ground, runtime: &dyn Runtime) {
     });
     let script = "mount -t tmpfs x /both/in && : > /both/in/made; until [ -e /from/out/made ]; do sleep 0.05; done; \
         [ -e /none/out/made ] || echo private";
-    let spec = ContainerSpec { mounts: mounts.into(), privileged: true, ..shell(ground, "c", script) };
+    let spec = ContainerSpec { mounts: mounts.into(), privileged: true, ..shell(fixture, "c", script) };
     let made = runtime.create(&id, spec).await.expect("creates");
     runtime.start(&made).await.expect("starts");
     for _ in 0..200 {
@@ -288,8 +296,8 @@ pub(super) async fn propagation(ground: &Ground, runtime: &dyn Runtime) {
     let done = until(runtime, &uid, "ends", |view| view.containers[0].end.is_some()).await;
     let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
     runtime.remove_sandbox(&id).await.expect("removes");
-    for place in [source.join("in"), source.join("out"), source] {
-        let _ = umount2(&place, MntFlags::MNT_DETACH);
+    for namespace in [source.join("in"), source.join("out"), source] {
+        let _ = umount2(&namespace, MntFlags::MNT_DETACH);
     }
     assert!(seen && log.ends_with(" stdout F private\n"), "{seen} {log}");
 }

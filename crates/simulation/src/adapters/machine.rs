@@ -8,7 +8,7 @@ use crate::world::clock::Nanos;
 use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
 use node::pod::resources::Limits;
-use node::runtime::{ContainerSpec, ContainerView, End, SandboxSpec, SandboxView};
+use node::runtime::{ContainerExit, ContainerSpec, ContainerView, SandboxSpec, SandboxView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -78,7 +78,7 @@ struct Sandbox {
 struct Container {
     spec: ContainerSpec,
     started: Option<u64>,
-    end: Option<End>,
+    end: Option<ContainerExit>,
     /// The index of the container's run in `lives`.
     life: usize,
 }
@@ -274,8 +274,13 @@ impl Machine {
         let uid = sandbox.spec.uid.clone();
         if let Some(container) = sandbox.containers.get_mut(id).filter(|container| container.started.is_none()) {
             let finished = rt::wall();
-            container.end =
-                Some(End { code: 128, signal: 0, reason: "StartError".into(), message: error.into(), finished });
+            container.end = Some(ContainerExit {
+                code: 128,
+                signal: 0,
+                reason: "StartError".into(),
+                message: error.into(),
+                finished,
+            });
             state.notify(&uid);
         }
     }
@@ -348,7 +353,8 @@ impl MachineState {
             return;
         }
         let signal = if code > 128 && code < 255 { code - 128 } else { 0 };
-        container.end = Some(End { code, signal, reason: reason.into(), message: String::new(), finished: rt::wall() });
+        container.end =
+            Some(ContainerExit { code, signal, reason: reason.into(), message: String::new(), finished: rt::wall() });
         if let Some(life) = self.lives.get_mut(container.life) {
             life.to = Some(now);
         }

@@ -1,7 +1,7 @@
 //! The simulated `PodNetwork`. It allocates addresses from the node's pod CIDR and keeps them across agent restarts. It
 //! carries no traffic.
-use node::network::address::Range;
-use node::network::{Attached, Doing, PodNetwork};
+use node::network::address::Cidr;
+use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -13,7 +13,7 @@ pub struct SimulatedPodNetwork(Arc<Mutex<Allocations>>);
 
 #[derive(Default)]
 struct Allocations {
-    range: Option<Range>,
+    range: Option<Cidr>,
     addresses: BTreeMap<String, Ipv4Addr>,
     last: Option<Ipv4Addr>,
     /// No pod can be attached.
@@ -41,7 +41,7 @@ impl SimulatedPodNetwork {
         self.lock().range = None;
     }
 
-    fn allocate(&self, id: &str) -> Result<Attached, String> {
+    fn allocate(&self, id: &str) -> Result<Attachment, String> {
         let mut allocations = self.lock();
         if allocations.broken {
             return Err("the bridge does not exist".into());
@@ -52,25 +52,25 @@ impl SimulatedPodNetwork {
         let ip = known.or_else(|| range.next(&used, allocations.last)).ok_or("no address is free")?;
         allocations.addresses.insert(id.to_owned(), ip);
         allocations.last = Some(ip);
-        Ok(Attached { netns: id.into(), ips: vec![ip.to_string()] })
+        Ok(Attachment { netns: id.into(), ips: vec![ip.to_string()] })
     }
 }
 
 impl PodNetwork for SimulatedPodNetwork {
-    fn set_range(&self, cidr: &str) -> Result<(), String> {
-        self.lock().range = Some(Range::parse(cidr)?);
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String> {
+        self.lock().range = Some(Cidr::parse(cidr)?);
         Ok(())
     }
 
-    fn attach<'a>(&'a self, id: &'a str, _: &'a SandboxSpec) -> Doing<'a, Result<Attached, String>> {
+    fn attach<'a>(&'a self, id: &'a str, _: &'a SandboxSpec) -> NetworkFuture<'a, Result<Attachment, String>> {
         Box::pin(async move { self.allocate(id) })
     }
 
-    fn detach<'a>(&'a self, id: &'a str) -> Doing<'a, ()> {
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()> {
         Box::pin(async move { _ = self.lock().addresses.remove(id) })
     }
 
-    fn purge(&self) -> Doing<'_, ()> {
+    fn purge(&self) -> NetworkFuture<'_, ()> {
         Box::pin(async move { self.reinstall() })
     }
 }

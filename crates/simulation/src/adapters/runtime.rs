@@ -5,8 +5,8 @@ use crate::adapters::machine::Machine;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
 use node::runtime::{
-    About, Answer, BoxDuplex, ContainerSpec, Credentials, ExecSpec, ImageInfo, Runtime, RuntimeError, SandboxSpec,
-    SandboxView,
+    BoxDuplex, ContainerSpec, Credentials, ExecSpec, ImageInfo, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo,
+    SandboxSpec, SandboxView,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,36 +95,43 @@ fn info(name: &str) -> ImageInfo {
     ImageInfo { id, names: vec![name.to_owned()], bytes: 1 << 20, user: None }
 }
 
-fn refused<T: Send + 'static>(what: &'static str) -> Answer<'static, T> {
+fn refused<T: Send + 'static>(what: &'static str) -> RuntimeFuture<'static, T> {
     Box::pin(async move { Err(RuntimeError::State(format!("a simulated runtime has no {what}"))) })
 }
 
 impl Runtime for SimulatedRuntime {
-    fn about(&self) -> About {
+    fn info(&self) -> RuntimeInfo {
         let name = "simulated".to_owned();
-        About { scheme: name.clone(), name, version: "1".into(), pod_network: true, events: true, lacks: Vec::new() }
+        RuntimeInfo {
+            scheme: name.clone(),
+            name,
+            version: "1".into(),
+            pod_network: true,
+            events: true,
+            limitations: Vec::new(),
+        }
     }
 
-    fn image<'a>(&'a self, name: &'a str) -> Answer<'a, Option<ImageInfo>> {
+    fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
         Box::pin(async move { Ok(self.machine.lock().images.contains(name).then(|| info(name))) })
     }
 
-    fn images(&self) -> Answer<'_, Vec<ImageInfo>> {
+    fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>> {
         Box::pin(async move {
             self.machine.faults().wait(HostCall::List).await;
             Ok(self.machine.lock().images.iter().map(|name| info(name)).collect())
         })
     }
 
-    fn pull<'a>(&'a self, name: &'a str, _: Option<Credentials>) -> Answer<'a, ImageInfo> {
+    fn pull<'a>(&'a self, name: &'a str, _: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(self.pull_image(name))
     }
 
-    fn run_sandbox(&self, spec: SandboxSpec) -> Answer<'_, String> {
+    fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {
         Box::pin(self.run(spec))
     }
 
-    fn stop_sandbox<'a>(&'a self, id: &'a str) -> Answer<'a, ()> {
+    fn stop_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             self.work("stopping a sandbox").await?;
             self.machine.stop_sandbox(id);
@@ -133,7 +140,7 @@ impl Runtime for SimulatedRuntime {
         })
     }
 
-    fn remove_sandbox<'a>(&'a self, id: &'a str) -> Answer<'a, ()> {
+    fn remove_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             self.work("removing a sandbox").await?;
             self.machine.remove_sandbox(id);
@@ -142,7 +149,7 @@ impl Runtime for SimulatedRuntime {
         })
     }
 
-    fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> Answer<'a, String> {
+    fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String> {
         Box::pin(async move {
             self.work("creating a container").await?;
             let not_found = || RuntimeError::NotFound(format!("sandbox {sandbox} not found"));
@@ -150,7 +157,7 @@ impl Runtime for SimulatedRuntime {
         })
     }
 
-    fn start<'a>(&'a self, container: &'a str) -> Answer<'a, ()> {
+    fn start<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             if let Err(error) = self.work("starting a container").await {
                 self.machine.fail_start(container, &error.to_string());
@@ -160,11 +167,11 @@ impl Runtime for SimulatedRuntime {
         })
     }
 
-    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> Answer<'a, ()> {
+    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()> {
         Box::pin(self.halt(container, grace))
     }
 
-    fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> Answer<'a, ()> {
+    fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             self.work("changing a container's limits").await?;
             self.machine.resize(container, limits);
@@ -172,7 +179,7 @@ impl Runtime for SimulatedRuntime {
         })
     }
 
-    fn remove<'a>(&'a self, container: &'a str) -> Answer<'a, ()> {
+    fn remove<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             self.work("removing a container").await?;
             let runs = || RuntimeError::State(format!("container {container} is still running"));
@@ -180,7 +187,7 @@ impl Runtime for SimulatedRuntime {
         })
     }
 
-    fn list<'a>(&'a self, uid: Option<&'a str>) -> Answer<'a, Vec<SandboxView>> {
+    fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
         Box::pin(async move {
             let views = self.machine.views(uid);
             self.machine.faults().delay_listing(uid).await;
@@ -188,15 +195,15 @@ impl Runtime for SimulatedRuntime {
         })
     }
 
-    fn exec<'a>(&'a self, container: &'a str, _: ExecSpec) -> Answer<'a, BoxDuplex> {
+    fn exec<'a>(&'a self, container: &'a str, _: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
         Box::pin(self.command(container))
     }
 
-    fn attach<'a>(&'a self, _: &'a str, _: bool) -> Answer<'a, BoxDuplex> {
+    fn attach<'a>(&'a self, _: &'a str, _: bool) -> RuntimeFuture<'a, BoxDuplex> {
         refused("terminal")
     }
 
-    fn forward<'a>(&'a self, _: &'a str, _: u16) -> Answer<'a, BoxDuplex> {
+    fn forward<'a>(&'a self, _: &'a str, _: u16) -> RuntimeFuture<'a, BoxDuplex> {
         refused("ports")
     }
 

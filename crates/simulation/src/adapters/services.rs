@@ -1,10 +1,10 @@
 //! The simulated service proxy, routes and DNS server of a node. Each only records the last configuration that the
 //! agent applied.
-use node::dns::{Known, Names};
-use node::network::Doing;
-use node::network::address::Range;
-use node::network::routes::{Reach, Routes};
-use node::service::{Done, Services};
+use node::dns::{ClusterDns, DnsInputs};
+use node::network::NetworkFuture;
+use node::network::address::Cidr;
+use node::network::routes::{DesiredRoutes, Routes};
+use node::service::{ProxyFuture, ServiceProxy};
 use serde_json::Value;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -29,22 +29,22 @@ impl SimulatedServices {
     }
 }
 
-impl Services for SimulatedServices {
-    fn apply<'a>(&'a self, services: &'a [Value], slices: &'a [Value]) -> Done<'a> {
+impl ServiceProxy for SimulatedServices {
+    fn apply<'a>(&'a self, services: &'a [Value], slices: &'a [Value]) -> ProxyFuture<'a> {
         Box::pin(async move {
             self.set(services, slices);
             Ok(())
         })
     }
 
-    fn remove<'a>(&'a self) -> Done<'a> {
+    fn remove<'a>(&'a self) -> ProxyFuture<'a> {
         Box::pin(async move {
             self.set(&[], &[]);
             Ok(())
         })
     }
 
-    fn set_pod_ranges(&self, _: &[Range]) {}
+    fn set_pod_ranges(&self, _: &[Cidr]) {}
 
     fn name(&self) -> &'static str {
         "simulated"
@@ -70,15 +70,15 @@ impl<T: Clone> Applied<T> {
     }
 }
 
-impl Routes for Applied<Reach> {
-    fn apply<'a>(&'a self, reach: &'a Reach) -> Doing<'a, Result<Option<String>, String>> {
+impl Routes for Applied<DesiredRoutes> {
+    fn apply<'a>(&'a self, reach: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(async move {
             self.set(Some(reach.clone()));
             Ok(None)
         })
     }
 
-    fn remove(&self) -> Doing<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
         Box::pin(async move {
             self.set(None);
             Ok(())
@@ -86,15 +86,15 @@ impl Routes for Applied<Reach> {
     }
 }
 
-impl Names for Applied<Known> {
-    fn apply<'a>(&'a self, known: &'a Known) -> Doing<'a, Result<Option<String>, String>> {
+impl ClusterDns for Applied<DnsInputs> {
+    fn apply<'a>(&'a self, known: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(async move {
             self.set(Some(known.clone()));
             Ok(None)
         })
     }
 
-    fn remove(&self) -> Doing<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
         Box::pin(async move {
             self.set(None);
             Ok(())

@@ -3,10 +3,10 @@ use super::measure::{Measurement, parse_clients, parse_rounds, summary};
 use super::process;
 use super::scratch::ScratchDir;
 use crate::failure::Failure;
-use node::dns::Known;
-use node::dns::server::FILE;
-use node::dns::told::Told;
-use node::network::address::Range;
+use node::dns::DnsInputs;
+use node::dns::config::ServerConfig;
+use node::dns::server::CONFIG_FILE;
+use node::network::address::Cidr;
 use node::shim::protocol::write_file;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -57,10 +57,11 @@ async fn start(dir: &std::path::Path, services: usize) -> Result<(Child, SocketA
         let address = format!("10.96.{}.{}", number / 250 + 1, number % 250 + 1);
         json!({"metadata": {"namespace": "bench", "name": format!("s{number}")}, "spec": {"clusterIP": address}})
     };
-    let range = Range::parse(RANGE)?;
+    let range = Cidr::parse(RANGE)?;
     let services = (0..services).map(service).collect();
-    let known = Known { domain: "cluster.local".into(), range: Some(range), services, ..Known::default() };
-    write_file(&dir.join(FILE), &Told::new(&known, range, false).0).map_err(|error| error.to_string())?;
+    let known = DnsInputs { domain: "cluster.local".into(), range: Some(range), services, ..DnsInputs::default() };
+    write_file(&dir.join(CONFIG_FILE), &ServerConfig::new(&known, range, false).0)
+        .map_err(|error| error.to_string())?;
     let binary = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new(binary);
     command.arg("node-dns").arg(dir).arg("/dev/null").stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);

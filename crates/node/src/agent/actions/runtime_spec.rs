@@ -2,7 +2,7 @@
 use crate::agent::resolver::{self, PodDefaults};
 use crate::pod::resources::{Qos, memory_bytes, pod_limits, qos, quota, shares};
 use crate::pod::spec::{Container, Pod, SecurityProfile};
-use crate::runtime::{ContainerSpec, HostPort, Mount, Profile, SandboxSpec};
+use crate::runtime::{ContainerSpec, HostPort, Mount, SandboxSpec, SeccompProfile};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -132,11 +132,11 @@ pub(crate) fn container(pod: &Pod, container: &Container, start: StartOptions<'_
     }
 }
 
-fn profile(requested: &SecurityProfile) -> Profile {
+fn profile(requested: &SecurityProfile) -> SeccompProfile {
     match requested.kind.as_str() {
-        "RuntimeDefault" => Profile::RuntimeDefault,
-        "Localhost" => Profile::Localhost(requested.localhost_profile.clone()),
-        _ => Profile::Unconfined,
+        "RuntimeDefault" => SeccompProfile::RuntimeDefault,
+        "Localhost" => SeccompProfile::Localhost(requested.localhost_profile.clone()),
+        _ => SeccompProfile::Unconfined,
     }
 }
 

@@ -1,6 +1,6 @@
-//! Questions as clients ask them, and answers as clients read them; then any bytes.
+//! Tests with encoded queries and responses, and with arbitrary bytes.
 use super::*;
-use crate::dns::Known;
+use crate::dns::DnsInputs;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ fn zone(endpoints: usize) -> Zone {
         service("near", alias("web.d.svc.cluster.local")),
         service("self", alias("self.d.svc.cluster.local")),
     ];
-    Zone::new(&Known { domain: "cluster.local".into(), services, slices: vec![slice], ..Known::default() })
+    Zone::new(&DnsInputs { domain: "cluster.local".into(), services, slices: vec![slice], ..DnsInputs::default() })
 }
 
 fn question(name: &str, kind: u16, size: Option<u16>) -> Vec<u8> {
@@ -31,7 +31,7 @@ fn question(name: &str, kind: u16, size: Option<u16>) -> Vec<u8> {
 
 fn ask(zone: &Zone, name: &str, kind: u16) -> Vec<u8> {
     match answer(zone, &question(name, kind, None), false, 0) {
-        Step::Reply(reply) => reply,
+        QueryAction::Reply(reply) => reply,
         step => panic!("{name}: {step:?}"),
     }
 }
@@ -78,13 +78,13 @@ fn names_types_and_what_is_missing() {
 fn long_answers_are_cut_to_what_the_client_takes() {
     let zone = zone(1_000);
     let name = "many.d.svc.cluster.local";
-    for (size, tcp, room, whole) in
+    for (size, tcp, size_max, whole) in
         [(None, false, 512, false), (Some(4_096), false, 1_232, false), (None, true, 65_535, true)]
     {
-        let Step::Reply(bytes) = answer(&zone, &question(name, 1, size), tcp, 0) else { panic!("no answer") };
+        let QueryAction::Reply(bytes) = answer(&zone, &question(name, 1, size), tcp, 0) else { panic!("no answer") };
         let reply = Packet::parse(&bytes).expect("an answer");
         assert!(
-            bytes.len() <= room && reply.answers.len() >= room.min(16_000) / 20,
+            bytes.len() <= size_max && reply.answers.len() >= size_max.min(16_000) / 20,
             "{} in {}",
             reply.answers.len(),
             bytes.len()
@@ -92,8 +92,10 @@ fn long_answers_are_cut_to_what_the_client_takes() {
         assert_eq!((reply.has_flags(PacketFlag::TRUNCATION), reply.answers.len() == 1_000), (!whole, whole));
         assert_eq!(reply.opt().is_some(), size.is_some());
     }
-    let first = |turn| {
-        let Step::Reply(bytes) = answer(&zone, &question(name, 1, None), false, turn) else { panic!("no answer") };
+    let first = |rotation| {
+        let QueryAction::Reply(bytes) = answer(&zone, &question(name, 1, None), false, rotation) else {
+            panic!("no answer")
+        };
         Packet::parse(&bytes).expect("an answer").answers[0].rdata.clone().into_owned()
     };
     assert_ne!(first(0), first(1), "each client gets another first address");
@@ -102,24 +104,24 @@ fn long_answers_are_cut_to_what_the_client_takes() {
 #[test]
 fn what_others_know_is_asked_of_them() {
     let zone = zone(0);
-    let asked = question("Example.com", 64_000, Some(1_232));
-    assert_eq!(answer(&zone, &asked, false, 0), Step::Ask("example.com".into()), "of unknown types too");
-    let asked = question("out.d.svc.cluster.local", 1, None);
-    let Step::Follow { aliases, target } = answer(&zone, &asked, false, 0) else { panic!("it leads outside") };
+    let query = question("Example.com", 64_000, Some(1_232));
+    assert_eq!(answer(&zone, &query, false, 0), QueryAction::Forward("example.com".into()), "of unknown types too");
+    let query = question("out.d.svc.cluster.local", 1, None);
+    let QueryAction::Follow { aliases, target } = answer(&zone, &query, false, 0) else { panic!("it leads outside") };
     assert_eq!(target, "www.example.com");
-    let next = asked_of(&asked, &target).expect("a question");
-    let mut said = Packet::parse(&next).expect("a packet").into_reply();
+    let next = query_for_target(&query, &target).expect("a question");
+    let mut upstream = Packet::parse(&next).expect("a packet").into_reply();
     let name = Name::new("www.example.com").expect("a name");
-    said.answers.push(ResourceRecord::new(name, CLASS::IN, 60, RData::A(A::from(std::net::Ipv4Addr::LOCALHOST))));
-    let said = said.build_bytes_vec().expect("bytes");
-    assert!(answers(&next, &said) && !answers(&asked, &said) && !answers(&next, &next));
-    assert_eq!(lasts(&said), 60);
-    let whole = joined(&asked, &aliases, &said, false);
+    upstream.answers.push(ResourceRecord::new(name, CLASS::IN, 60, RData::A(A::from(std::net::Ipv4Addr::LOCALHOST))));
+    let upstream = upstream.build_bytes_vec().expect("bytes");
+    assert!(is_response_to(&next, &upstream) && !is_response_to(&query, &upstream) && !is_response_to(&next, &next));
+    assert_eq!(cache_ttl(&upstream), 60);
+    let whole = merge_response(&query, &aliases, &upstream, false);
     let whole = Packet::parse(&whole).expect("an answer");
     let names: Vec<String> = whole.answers.iter().map(|record| record.name.to_string()).collect();
     assert_eq!(names, ["out.d.svc.cluster.local", "www.example.com"]);
-    let failure = failed(&asked);
-    assert_eq!((Packet::parse(&failure).expect("an answer").rcode(), lasts(&failure)), (RCODE::ServerFailure, 0));
+    let failure = server_failure(&query);
+    assert_eq!((Packet::parse(&failure).expect("an answer").rcode(), cache_ttl(&failure)), (RCODE::ServerFailure, 0));
 }
 
 #[test]
@@ -132,37 +134,37 @@ fn what_is_no_question_is_refused_or_ignored() {
         bytes
     };
     let code = |bytes: &[u8]| match answer(&zone, bytes, false, 0) {
-        Step::Reply(reply) => Some(reply[3] & 15),
+        QueryAction::Reply(reply) => Some(reply[3] & 15),
         _ => None,
     };
     assert_eq!(code(&good), Some(0));
     assert_eq!((code(&good[..11]), code(&changed(2, 0x80))), (None, None), "too short; an answer");
     assert_eq!((code(&changed(2, 0x28)), code(&changed(5, 2)), code(&changed(12, 64))), (Some(4), Some(1), Some(1)));
     assert_eq!((code(&good[..20]), code(&changed(good.len() - 1, 3))), (Some(1), Some(5)), "unfinished; another class");
-    // The dot is part of the label: no name of ours.
+    // The dot is part of the label, so no record matches.
     let mut dotted = good.clone();
     dotted[12 + 4] = b'.';
     dotted[12] = 5;
     dotted.splice(13..17, *b"web.d");
-    assert!(!matches!(answer(&zone, &dotted, false, 0), Step::Reply(reply) if reply[7] > 0));
+    assert!(!matches!(answer(&zone, &dotted, false, 0), QueryAction::Reply(reply) if reply[7] > 0));
 }
 
 proptest! {
     #[test]
-    fn any_bytes_give_an_answer_or_nothing(bytes in prop::collection::vec(any::<u8>(), 0..80), tcp: bool, turn: usize) {
+    fn any_bytes_give_an_answer_or_nothing(bytes in prop::collection::vec(any::<u8>(), 0..80), tcp: bool, rotation: usize) {
         let zone = zone(3);
-        if let Step::Reply(reply) = answer(&zone, &bytes, tcp, turn) {
+        if let QueryAction::Reply(reply) = answer(&zone, &bytes, tcp, rotation) {
             prop_assert!(reply.len() >= 12 && reply[..2] == bytes[..2] && reply[2] & 0x80 != 0);
         }
-        let _ = (joined(&bytes, &[], &bytes, tcp), failed(&bytes), lasts(&bytes), answers(&bytes, &bytes));
+        let _ = (merge_response(&bytes, &[], &bytes, tcp), server_failure(&bytes), cache_ttl(&bytes), is_response_to(&bytes, &bytes));
     }
 
     #[test]
-    fn whatever_is_asked_fits_and_is_for_who_asked(name in "([a-z]{1,9}[.]){0,4}(d[.]svc[.])?cluster[.]local", kind in 1_u16..300, size: Option<u16>) {
-        let asked = question(&name, kind, size);
-        if let Step::Reply(reply) = answer(&zone(40), &asked, false, 0) {
+    fn every_response_fits_and_matches_its_query(name in "([a-z]{1,9}[.]){0,4}(d[.]svc[.])?cluster[.]local", kind in 1_u16..300, size: Option<u16>) {
+        let query = question(&name, kind, size);
+        if let QueryAction::Reply(reply) = answer(&zone(40), &query, false, 0) {
             prop_assert!(reply.len() <= usize::from(size.unwrap_or(512).clamp(512, 1_232)));
-            prop_assert!(answers(&asked, &reply));
+            prop_assert!(is_response_to(&query, &reply));
         }
     }
 }

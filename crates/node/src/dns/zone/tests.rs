@@ -1,6 +1,6 @@
-//! Tables: the examples of Kubernetes' DNS specification 1.1.0, and what it leaves open.
+//! Tests the examples of the Kubernetes DNS specification 1.1.0, and cases that it leaves open.
 use super::*;
-use crate::network::address::Range;
+use crate::network::address::Cidr;
 use serde_json::json;
 
 fn service(name: &str, spec: Value) -> Value {
@@ -13,22 +13,22 @@ fn slice(service: &str, endpoints: Value) -> Value {
 }
 
 fn zone(services: Vec<Value>, slices: Vec<Value>) -> Zone {
-    let range = Range::parse("10.244.1.0/24").ok();
-    Zone::new(&Known { domain: "Cluster.Local.".into(), range, services, slices, settings: None })
+    let range = Cidr::parse("10.244.1.0/24").ok();
+    Zone::new(&DnsInputs { domain: "Cluster.Local.".into(), range, services, slices, settings: None })
 }
 
-/// What a name leads to, as words; `None` if it does not exist.
+/// The records of a name as text; `None` if the name does not exist.
 fn find(zone: &Zone, name: &str) -> Option<String> {
-    let word = |data: Data| match data {
-        Data::Address(address) => address.to_string(),
-        Data::Alias(name) => format!("= {name}"),
-        Data::Service { port, host } => format!("{host}:{port}"),
-        Data::Pointer(name) | Data::Text(name) | Data::Server(name) => name,
+    let word = |data: RecordData| match data {
+        RecordData::Address(address) => address.to_string(),
+        RecordData::Alias(name) => format!("= {name}"),
+        RecordData::Service { port, host } => format!("{host}:{port}"),
+        RecordData::Pointer(name) | RecordData::Text(name) | RecordData::Server(name) => name,
     };
     match zone.find(name) {
-        Found::Here(data) => Some(data.iter().cloned().map(word).collect::<Vec<_>>().join(" ")),
-        Found::Missing => None,
-        Found::Elsewhere => Some("elsewhere".into()),
+        Lookup::Records(data) => Some(data.iter().cloned().map(word).collect::<Vec<_>>().join(" ")),
+        Lookup::Missing => None,
+        Lookup::OutsideZone => Some("elsewhere".into()),
     }
 }
 
@@ -70,7 +70,7 @@ fn the_examples_of_the_specification_hold() {
         ("ns.dns.cluster.local", "10.244.1.1"),
         ("10-244-1-7.any.pod.cluster.local", "10.244.1.7"),
         ("fd00--7.any.pod.cluster.local", "fd00::7"),
-        // They exist because something below them does.
+        // Empty non-terminals.
         ("svc.cluster.local", ""),
         ("default.svc.cluster.local", ""),
         ("_tcp.kubernetes.default.svc.cluster.local", ""),

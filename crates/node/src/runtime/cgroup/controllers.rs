@@ -3,21 +3,21 @@ use nix::libc::EBUSY;
 use std::io;
 use std::path::Path;
 
-/// Where processes go that stood in the root. Docker's and kind's images name it so too.
+/// The cgroup into which the root's processes are moved. Docker's and kind's images use the same name.
 const PROCESSES: &str = "init";
 /// Processes may start while others are moved.
 const ATTEMPTS: usize = 10;
 
-/// Enables all controllers of `root` for the cgroups below it. Inside another container (Docker, a CI job) `root` is that container's own
-/// cgroup, and the kernel refuses while it has processes (the "no internal processes" rule): those are moved into a cgroup below.
+/// Enables all controllers of `root` for its children. Inside another container (Docker, a CI job) the kernel rejects
+/// this while `root` has processes (the "no internal processes" rule), so they are moved into a child cgroup.
 ///
 /// # Errors
-/// The kernel's. Containers whose limits need a controller that is not enabled do not start.
+/// If the kernel rejects the change. Containers whose limits need a missing controller then fail to start.
 pub(in crate::runtime) fn enable(root: &Path) -> io::Result<()> {
     let names = std::fs::read_to_string(root.join("cgroup.controllers"))?;
     let all: Vec<String> = names.split_whitespace().map(|name| format!("+{name}")).collect();
     let write = || std::fs::write(root.join("cgroup.subtree_control"), all.join(" "));
-    let busy = |done: &io::Result<()>| done.as_ref().is_err_and(|why| why.raw_os_error() == Some(EBUSY));
+    let busy = |done: &io::Result<()>| done.as_ref().is_err_and(|error| error.raw_os_error() == Some(EBUSY));
     let mut done = write();
     for _ in 0..ATTEMPTS {
         if !busy(&done) {
@@ -26,7 +26,7 @@ pub(in crate::runtime) fn enable(root: &Path) -> io::Result<()> {
         let below = root.join(PROCESSES);
         std::fs::create_dir_all(&below)?;
         for process in std::fs::read_to_string(root.join("cgroup.procs"))?.lines() {
-            // It may have ended. If it cannot be moved, the next write says so.
+            // The process may have exited. If it cannot be moved, the next write fails.
             let _ = std::fs::write(below.join("cgroup.procs"), process);
         }
         done = write();
@@ -40,7 +40,7 @@ mod tests {
     use crate::runtime::cgroup::{CGROUPS, unified};
 
     #[test]
-    fn processes_of_the_root_make_room_for_controllers() {
+    fn root_processes_are_moved_to_enable_controllers() {
         if !unified() || !nix::unistd::geteuid().is_root() {
             return eprintln!("SKIPPED: needs root and cgroup v2 alone");
         }

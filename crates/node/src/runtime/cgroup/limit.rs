@@ -8,7 +8,7 @@ const PERIOD_MICROS: u64 = 100_000;
 /// Writes the limits into the container's cgroup directories, one for each hierarchy.
 ///
 /// # Errors
-/// `Failed` if the container uses more memory than it may from now on, or a file cannot be written.
+/// `Failed` if memory usage exceeds the new limit, or a file cannot be written.
 pub fn limit(dirs: &[PathBuf], limits: Limits) -> Result<(), RuntimeError> {
     let used = dirs.iter().find_map(|dir| std::fs::read_to_string(dir.join("memory.current")).ok());
     let used = used.and_then(|text| text.trim().parse::<i64>().ok());
@@ -16,7 +16,9 @@ pub fn limit(dirs: &[PathBuf], limits: Limits) -> Result<(), RuntimeError> {
         && used > most
     {
         // Version 1 refuses this itself, version 2 would kill the container.
-        return Err(RuntimeError::Failed(format!("the container uses {used} bytes of memory, more than {most}")));
+        return Err(RuntimeError::Failed(format!(
+            "the container uses {used} bytes of memory, more than the new limit of {most}"
+        )));
     }
     for (file, value) in files(limits) {
         for dir in dirs.iter().filter(|dir| dir.join(file).exists()) {
@@ -42,5 +44,5 @@ fn files(limits: Limits) -> [(&'static str, String); 7] {
 
 fn write(path: &Path, value: &str) -> Result<(), RuntimeError> {
     std::fs::write(path, value)
-        .map_err(|why| RuntimeError::Failed(format!("writing {value} to {}: {why}", path.display())))
+        .map_err(|error| RuntimeError::Failed(format!("cannot write {value} to {}: {error}", path.display())))
 }

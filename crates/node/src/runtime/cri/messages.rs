@@ -1,5 +1,5 @@
-//! The messages of the CRI (v1) that we say and hear, with the fields we use and their numbers. Shapes only: unknown fields
-//! are skipped, as protobuf wants it. Where two requests have the same fields, they are one message here.
+//! The subset of CRI v1 messages and fields that Rutter uses. Protobuf skips unknown fields. Requests with the same
+//! fields share one message type.
 use std::collections::BTreeMap;
 
 /// Values of the enumerations.
@@ -67,7 +67,7 @@ pub(super) struct RuntimeCondition {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct DnsConfig {
+pub(super) struct CriDnsConfig {
     #[prost(string, repeated, tag = "1")]
     pub(super) servers: Vec<String>,
     #[prost(string, repeated, tag = "2")]
@@ -89,7 +89,7 @@ pub(super) struct PortMapping {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Mount {
+pub(super) struct CriMount {
     #[prost(string, tag = "1")]
     pub(super) container_path: String,
     #[prost(string, tag = "2")]
@@ -157,7 +157,7 @@ pub(super) struct SandboxConfig {
     #[prost(string, tag = "3")]
     pub(super) log_directory: String,
     #[prost(message, optional, tag = "4")]
-    pub(super) dns_config: Option<DnsConfig>,
+    pub(super) dns_config: Option<CriDnsConfig>,
     #[prost(message, repeated, tag = "5")]
     pub(super) port_mappings: Vec<PortMapping>,
     #[prost(btree_map = "string, string", tag = "6")]
@@ -189,7 +189,7 @@ pub(super) struct SandboxRequest {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Nothing {}
+pub(super) struct Empty {}
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct SandboxNetwork {
@@ -308,11 +308,11 @@ pub(super) struct ContainerSecurity {
     #[prost(string, repeated, tag = "14")]
     pub(super) readonly_paths: Vec<String>,
     #[prost(message, optional, tag = "15")]
-    pub(super) seccomp: Option<SecurityProfile>,
+    pub(super) seccomp: Option<CriSecurityProfile>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct SecurityProfile {
+pub(super) struct CriSecurityProfile {
     #[prost(int32, tag = "1")]
     pub(super) profile_type: i32,
     /// An absolute path.
@@ -359,7 +359,7 @@ pub(super) struct ContainerConfig {
     #[prost(message, repeated, tag = "6")]
     pub(super) envs: Vec<KeyValue>,
     #[prost(message, repeated, tag = "7")]
-    pub(super) mounts: Vec<Mount>,
+    pub(super) mounts: Vec<CriMount>,
     #[prost(btree_map = "string, string", tag = "9")]
     pub(super) labels: BTreeMap<String, String>,
     #[prost(btree_map = "string, string", tag = "10")]
@@ -429,7 +429,7 @@ pub(super) struct ListContainersRequest {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Container {
+pub(super) struct CriContainer {
     #[prost(string, tag = "1")]
     pub(super) id: String,
 }
@@ -437,7 +437,7 @@ pub(super) struct Container {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct ListContainersResponse {
     #[prost(message, repeated, tag = "1")]
-    pub(super) containers: Vec<Container>,
+    pub(super) containers: Vec<CriContainer>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -518,7 +518,7 @@ pub(super) struct ExecSyncResponse {
 pub(super) struct ListImagesRequest {}
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Image {
+pub(super) struct CriImage {
     #[prost(string, tag = "1")]
     pub(super) id: String,
     #[prost(string, repeated, tag = "2")]
@@ -536,7 +536,7 @@ pub(super) struct Image {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct ListImagesResponse {
     #[prost(message, repeated, tag = "1")]
-    pub(super) images: Vec<Image>,
+    pub(super) images: Vec<CriImage>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -548,7 +548,7 @@ pub(super) struct ImageStatusRequest {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct ImageStatusResponse {
     #[prost(message, optional, tag = "1")]
-    pub(super) image: Option<Image>,
+    pub(super) image: Option<CriImage>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

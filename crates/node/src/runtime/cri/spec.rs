@@ -1,33 +1,33 @@
-//! What we ask of a CRI runtime, made purely from our own specifications, and what it says, read back. It calls nobody.
+//! Converts between Rutter's runtime types and CRI messages.
 use super::super::seccomp::LOCAL_PROFILES;
 use super::super::{
-    ContainerSpec, ContainerView, End, ImageInfo, Profile, Propagation, RuntimeError, SandboxSpec, SandboxView, User,
-    cgroup, oci, termination,
+    ContainerExit, ContainerSpec, ContainerView, ImageInfo, Propagation, RuntimeError, SandboxSpec, SandboxView,
+    SeccompProfile, User, cgroup, oci, termination,
 };
 use super::messages as cri;
 use crate::pod::resources::Limits;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Labels by which we find what is ours; the rest are those that other tools look for.
+/// Labels that select a pod's and Rutter's sandboxes. The other labels are for external tools.
 pub(super) const UID: &str = "io.kubernetes.pod.uid";
-const OURS: &str = "rutter.dev/managed";
-/// Our own specification of a sandbox, whole, as JSON: who creates a container must say the sandbox's again.
+const MANAGED: &str = "rutter.dev/managed";
+/// The `SandboxSpec` as JSON, because `CreateContainer` needs the sandbox configuration again.
 const SPEC: &str = "rutter.dev/sandbox";
 const LEVEL: &str = "rutter.dev/level";
 const IMAGE: &str = "rutter.dev/image";
-/// The limits that the container began with.
+/// The container's initial limits.
 const LIMITS: &str = "rutter.dev/limits";
-/// The container's resources as the pod has them, as JSON.
+/// The container's `resources` as JSON.
 const RESOURCES: &str = "rutter.dev/resources";
-/// Where the last word of a container stands on this machine.
-const LAST_WORD: &str = "rutter.dev/termination";
-/// The container's log tells why it failed if it left no last word.
-const LAST_LOG: &str = "rutter.dev/termination-log";
+/// The host path of the container's termination message file.
+const TERMINATION_FILE: &str = "rutter.dev/termination";
+/// Set for the policy `FallbackToLogsOnError`.
+const TERMINATION_LOG: &str = "rutter.dev/termination-log";
 
-/// The selector of everything of ours, or of one pod's.
+/// The label selector for all of Rutter's sandboxes, or for those of one pod.
 pub(super) fn selector(uid: Option<&str>) -> BTreeMap<String, String> {
-    let mut labels = BTreeMap::from([(OURS.to_owned(), "true".to_owned())]);
+    let mut labels = BTreeMap::from([(MANAGED.to_owned(), "true".to_owned())]);
     labels.extend(uid.map(|uid| (UID.to_owned(), uid.to_owned())));
     labels
 }
@@ -40,8 +40,11 @@ pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
     let mut annotations = spec.annotations.clone();
     annotations.insert(SPEC.into(), serde_json::to_string(spec).unwrap_or_default());
     let dns = &spec.dns;
-    let dns =
-        cri::DnsConfig { servers: dns.servers.clone(), searches: dns.searches.clone(), options: dns.options.clone() };
+    let dns = cri::CriDnsConfig {
+        servers: dns.servers.clone(),
+        searches: dns.searches.clone(),
+        options: dns.options.clone(),
+    };
     let ports = spec.ports.iter().filter(|port| port.host != 0).map(|port| cri::PortMapping {
         protocol: match port.protocol.as_str() {
             "udp" => cri::PROTOCOL_UDP,
@@ -60,7 +63,7 @@ pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
             namespace: spec.namespace.clone(),
             attempt: spec.attempt,
         }),
-        // runc refuses a host name in the machine's own namespace.
+        // runc rejects a hostname in the host's UTS namespace.
         hostname: if spec.host_network { String::new() } else { spec.hostname.clone() },
         log_directory: spec.log_dir.display().to_string(),
         dns_config: Some(dns),
@@ -75,11 +78,15 @@ pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
     }
 }
 
-/// Our own specification, as it was kept with the sandbox.
-pub(super) fn kept(status: &cri::SandboxStatus) -> Result<SandboxSpec, RuntimeError> {
+/// Reads the `SandboxSpec` from the sandbox's annotation.
+pub(super) fn stored_spec(status: &cri::SandboxStatus) -> Result<SandboxSpec, RuntimeError> {
     let text = status.annotations.get(SPEC).map_or("", String::as_str);
-    serde_json::from_str(text)
-        .map_err(|why| RuntimeError::Failed(format!("sandbox {} was not made by us, or is damaged: {why}", status.id)))
+    serde_json::from_str(text).map_err(|error| {
+        RuntimeError::Failed(format!(
+            "sandbox {} was not created by Rutter, or its annotation is corrupt: {error}",
+            status.id
+        ))
+    })
 }
 
 fn namespaces(spec: &SandboxSpec) -> cri::NamespaceOption {
@@ -93,12 +100,12 @@ fn namespaces(spec: &SandboxSpec) -> cri::NamespaceOption {
     }
 }
 
-/// `user`: the image's, if it is a number and the pod names none. `extra`: files of ours that the container sees.
-pub(super) fn container(pod: &SandboxSpec, spec: &ContainerSpec, extra: &Files) -> cri::ContainerConfig {
+/// Builds the container's configuration, with mounts for the files in `extra`.
+pub(super) fn container(pod: &SandboxSpec, spec: &ContainerSpec, extra: &ContainerFiles) -> cri::ContainerConfig {
     let mut mounts = Vec::new();
     let mut bind = |target: &str, source: &Path, readonly: bool, propagation: i32| {
         let (container_path, host_path) = (target.to_owned(), source.display().to_string());
-        mounts.push(cri::Mount { container_path, host_path, readonly, propagation });
+        mounts.push(cri::CriMount { container_path, host_path, readonly, propagation });
     };
     if !spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == "/etc/hosts") {
         bind("/etc/hosts", &extra.hosts, false, 0);
@@ -109,12 +116,12 @@ pub(super) fn container(pod: &SandboxSpec, spec: &ContainerSpec, extra: &Files) 
         (RESOURCES.to_owned(), spec.resources.to_string()),
         (LIMITS.to_owned(), serde_json::to_string(&spec.limits()).unwrap_or_default()),
     ]);
-    if let Some(last) = &extra.last_word {
+    if let Some(last) = &extra.termination_file {
         bind(&spec.termination_path, last, false, 0);
-        annotations.insert(LAST_WORD.into(), last.display().to_string());
+        annotations.insert(TERMINATION_FILE.into(), last.display().to_string());
     }
     if spec.termination_log {
-        annotations.insert(LAST_LOG.into(), "true".into());
+        annotations.insert(TERMINATION_LOG.into(), "true".into());
     }
     for mount in &spec.mounts {
         let propagation = match mount.propagation {
@@ -146,8 +153,8 @@ pub(super) fn container(pod: &SandboxSpec, spec: &ContainerSpec, extra: &Files) 
     }
 }
 
-/// Lets a container see the processes of the one with the id `target`.
-pub(super) fn join(config: &mut cri::ContainerConfig, target: &str) {
+/// Makes the container join the PID namespace of the container `target`.
+pub(super) fn join_pid_namespace(config: &mut cri::ContainerConfig, target: &str) {
     let security = config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
     if let Some(namespaces) = security.and_then(|security| security.namespace_options.as_mut()) {
         (namespaces.pid, namespaces.target_id) = (cri::NAMESPACE_TARGET, target.to_owned());
@@ -191,23 +198,23 @@ fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
     }
 }
 
-fn seccomp(spec: &ContainerSpec) -> cri::SecurityProfile {
+fn seccomp(spec: &ContainerSpec) -> cri::CriSecurityProfile {
     let (profile_type, localhost_ref) = match &spec.seccomp {
-        Some(Profile::RuntimeDefault) => (cri::PROFILE_RUNTIME_DEFAULT, String::new()),
-        Some(Profile::Localhost(name)) => (cri::PROFILE_LOCALHOST, format!("{LOCAL_PROFILES}/{name}")),
-        None | Some(Profile::Unconfined) => (cri::PROFILE_UNCONFINED, String::new()),
+        Some(SeccompProfile::RuntimeDefault) => (cri::PROFILE_RUNTIME_DEFAULT, String::new()),
+        Some(SeccompProfile::Localhost(name)) => (cri::PROFILE_LOCALHOST, format!("{LOCAL_PROFILES}/{name}")),
+        None | Some(SeccompProfile::Unconfined) => (cri::PROFILE_UNCONFINED, String::new()),
     };
-    cri::SecurityProfile { profile_type, localhost_ref }
+    cri::CriSecurityProfile { profile_type, localhost_ref }
 }
 
-/// Files on this machine that a container is shown.
-pub(super) struct Files {
+/// Files that the agent creates and mounts into a container.
+pub(super) struct ContainerFiles {
     pub(super) hosts: PathBuf,
-    pub(super) last_word: Option<PathBuf>,
+    pub(super) termination_file: Option<PathBuf>,
 }
 
-/// The pod forbids root: what the image would run as must be known not to be it.
-pub(super) fn not_root(spec: &ContainerSpec, image: &cri::Image) -> Result<(), RuntimeError> {
+/// Enforces `runAsNonRoot`.
+pub(super) fn check_non_root(spec: &ContainerSpec, image: &cri::CriImage) -> Result<(), RuntimeError> {
     if !spec.must_not_be_root {
         return Ok(());
     }
@@ -223,7 +230,7 @@ pub(super) fn not_root(spec: &ContainerSpec, image: &cri::Image) -> Result<(), R
     }
 }
 
-pub(super) fn image(image: &cri::Image) -> ImageInfo {
+pub(super) fn image(image: &cri::CriImage) -> ImageInfo {
     let user = match &image.uid {
         Some(uid) => u32::try_from(uid.value).ok(),
         None if image.username.is_empty() => Some(0),
@@ -260,16 +267,17 @@ pub(super) fn sandbox_view(status: cri::SandboxStatus, containers: Vec<Container
 
 pub(super) fn container_view(status: cri::ContainerStatus) -> ContainerView {
     let metadata = status.metadata.unwrap_or_default();
-    let note = |name: &str| status.annotations.get(name).cloned().unwrap_or_default();
+    let annotation = |name: &str| status.annotations.get(name).cloned().unwrap_or_default();
     let end = (status.state >= cri::CONTAINER_EXITED).then(|| {
-        let file = note(LAST_WORD);
-        let log = Some(Path::new(&status.log_path)).filter(|_| !note(LAST_LOG).is_empty() && status.exit_code != 0);
-        let said = termination::message(Path::new(&file), log);
-        End {
+        let file = annotation(TERMINATION_FILE);
+        let log = Some(Path::new(&status.log_path))
+            .filter(|_| !annotation(TERMINATION_LOG).is_empty() && status.exit_code != 0);
+        let message = termination::message(Path::new(&file), log);
+        ContainerExit {
             code: status.exit_code,
             signal: 0,
             reason: status.reason.clone(),
-            message: if said.is_empty() { status.message.clone() } else { said },
+            message: if message.is_empty() { status.message.clone() } else { message },
             finished: millis(status.finished_at),
         }
     });
@@ -277,12 +285,12 @@ pub(super) fn container_view(status: cri::ContainerStatus) -> ContainerView {
         id: status.id,
         name: metadata.name,
         attempt: metadata.attempt,
-        level: note(LEVEL).parse().unwrap_or(0),
-        image: note(IMAGE),
+        level: annotation(LEVEL).parse().unwrap_or(0),
+        image: annotation(IMAGE),
         image_id: status.image_ref,
-        limits: serde_json::from_str(&note(LIMITS)).ok(),
+        limits: serde_json::from_str(&annotation(LIMITS)).ok(),
         log: status.log_path.into(),
-        resources: serde_json::from_str(&note(RESOURCES)).unwrap_or_default(),
+        resources: serde_json::from_str(&annotation(RESOURCES)).unwrap_or_default(),
         user: status.user.and_then(|user| user.linux).map(|user| User {
             uid: user.uid,
             gid: user.gid,
@@ -293,8 +301,8 @@ pub(super) fn container_view(status: cri::ContainerStatus) -> ContainerView {
     }
 }
 
-pub(super) fn last_word_of(status: &cri::ContainerStatus) -> Option<PathBuf> {
-    status.annotations.get(LAST_WORD).map(PathBuf::from)
+pub(super) fn termination_file_of(status: &cri::ContainerStatus) -> Option<PathBuf> {
+    status.annotations.get(TERMINATION_FILE).map(PathBuf::from)
 }
 
 #[cfg(test)]
@@ -313,16 +321,16 @@ mod tests {
         let asked = sandbox(&spec);
         assert_eq!(asked.hostname, "", "the machine's own name stays");
         let status = cri::SandboxStatus { annotations: asked.annotations, ..cri::SandboxStatus::default() };
-        assert_eq!(kept(&status), Ok(spec));
-        assert!(kept(&cri::SandboxStatus::default()).is_err());
+        assert_eq!(stored_spec(&status), Ok(spec));
+        assert!(stored_spec(&cri::SandboxStatus::default()).is_err());
     }
 
     #[test]
-    fn who_must_not_be_root_is_not() {
-        let image = |uid: Option<i64>, name: &str| cri::Image {
+    fn run_as_non_root_is_enforced() {
+        let image = |uid: Option<i64>, name: &str| cri::CriImage {
             uid: uid.map(|value| cri::Int64Value { value }),
             username: name.into(),
-            ..cri::Image::default()
+            ..cri::CriImage::default()
         };
         let spec = |user| ContainerSpec { user, must_not_be_root: true, ..ContainerSpec::default() };
         for (user, image, fine) in [
@@ -333,8 +341,8 @@ mod tests {
             (Some(5), image(None, "app"), true),
             (Some(0), image(Some(7), ""), false),
         ] {
-            assert_eq!(not_root(&spec(user), &image).is_ok(), fine, "{user:?} {image:?}");
+            assert_eq!(check_non_root(&spec(user), &image).is_ok(), fine, "{user:?} {image:?}");
         }
-        assert_eq!(not_root(&ContainerSpec::default(), &image(None, "")), Ok(()));
+        assert_eq!(check_non_root(&ContainerSpec::default(), &image(None, "")), Ok(()));
     }
 }

@@ -1,8 +1,8 @@
-//! Streams of a CRI runtime without its streaming server: an ExecSync told in channel frames, and connections made in the
-//! pod's network namespace. What both lack is said in `About.lacks`.
+//! Streams for a CRI runtime without its streaming server: `ExecSync` converted to channel frames, and connections
+//! opened in the pod's network namespace. `RuntimeInfo` lists the limitations.
 use super::super::{BoxDuplex, RuntimeError};
+use super::client::CriClient;
 use super::messages as cri;
-use super::wire::Wire;
 use crate::limits::{CRI_EXEC_MAX, FORWARD_CONNECT_WAIT, STREAM_FRAME_MAX};
 use crate::shim::protocol::frame;
 use link::message::ExecExit;
@@ -16,19 +16,19 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream, ReadBuf};
 use tokio::sync::oneshot;
 
-/// A stream whose going is noticed by who feeds it.
-struct Guarded {
+/// A stream that cancels its producer when it is dropped.
+struct CancelOnDrop {
     stream: DuplexStream,
-    _here: oneshot::Sender<()>,
+    _guard: oneshot::Sender<()>,
 }
 
-impl AsyncRead for Guarded {
+impl AsyncRead for CancelOnDrop {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }
 
-impl AsyncWrite for Guarded {
+impl AsyncWrite for CancelOnDrop {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
@@ -42,59 +42,61 @@ impl AsyncWrite for Guarded {
     }
 }
 
-/// Runs the command to its end and then says all of its output. It is cancelled when the reader goes.
-pub(super) fn exec(wire: Arc<Wire>, container: String, cmd: Vec<String>) -> BoxDuplex {
+/// Runs the command to completion, then sends its output. Dropping the stream cancels it.
+pub(super) fn exec(client: Arc<CriClient>, container: String, cmd: Vec<String>) -> BoxDuplex {
     let (ours, theirs) = tokio::io::duplex(STREAM_FRAME_MAX);
-    let (here, gone) = oneshot::channel::<()>();
+    let (guard, dropped) = oneshot::channel::<()>();
     rt::spawn("cri-exec", async move {
-        let said = run(&wire, container, cmd, ours);
-        tokio::pin!(said, gone);
-        futures::future::select(said, gone).await;
+        let result = run(&client, container, cmd, ours);
+        tokio::pin!(result, dropped);
+        futures::future::select(result, dropped).await;
     });
-    Box::new(Guarded { stream: theirs, _here: here })
+    Box::new(CancelOnDrop { stream: theirs, _guard: guard })
 }
 
-async fn run(wire: &Wire, container_id: String, cmd: Vec<String>, mut out: DuplexStream) -> io::Result<()> {
+async fn run(client: &CriClient, container_id: String, cmd: Vec<String>, mut out: DuplexStream) -> io::Result<()> {
     let timeout = i64::try_from(CRI_EXEC_MAX / 1_000).unwrap_or(i64::MAX);
     let request = cri::ExecSyncRequest { container_id, cmd, timeout };
     let wait = CRI_EXEC_MAX + crate::limits::CRI_WAIT;
-    let said: Result<cri::ExecSyncResponse, _> =
-        wire.call_within(wait, "/runtime.v1.RuntimeService/ExecSync", request).await;
-    let exit = match said {
-        Ok(said) => {
-            for (channel, bytes) in [(1, &said.stdout), (2, &said.stderr)] {
+    let result: Result<cri::ExecSyncResponse, _> =
+        client.call_within(wait, "/runtime.v1.RuntimeService/ExecSync", request).await;
+    let exit = match result {
+        Ok(result) => {
+            for (channel, bytes) in [(1, &result.stdout), (2, &result.stderr)] {
                 for piece in bytes.chunks(STREAM_FRAME_MAX) {
                     out.write_all(&frame(channel, piece)).await?;
                 }
             }
-            ExecExit { code: said.exit_code, error: String::new() }
+            ExecExit { code: result.exit_code, error: String::new() }
         }
-        Err(why) => ExecExit { code: 0, error: why.to_string() },
+        Err(error) => ExecExit { code: 0, error: error.to_string() },
     };
     out.write_all(&frame(3, &serde_json::to_vec(&exit)?)).await
 }
 
-/// A connection made inside the network namespace of process `pid`, by a thread that goes nowhere else afterwards.
+/// Connects from the network namespace of process `pid`, on a thread that is never reused.
 pub(super) async fn forward(pid: Option<u64>, port: u16) -> Result<BoxDuplex, RuntimeError> {
     let (send, receive) = oneshot::channel();
     rt::spawn_thread("cri-forward", async move {
-        // Nobody may be waiting for it any more.
+        // The caller may have been cancelled.
         let _ = send.send(connect(pid, port));
     });
-    let made = receive.await.unwrap_or_else(|_| Err("the thread in the pod's network broke off".into()));
-    let made = made.and_then(|stream| tokio::net::TcpStream::from_std(stream).map_err(|why| why.to_string()));
-    let made = made.map_err(|why| RuntimeError::Failed(format!("connecting to port {port} in the pod: {why}")));
-    made.map(|stream| Box::new(stream) as BoxDuplex)
+    let connected = receive.await.unwrap_or_else(|_| Err("the thread in the pod's network namespace died".into()));
+    let connected =
+        connected.and_then(|stream| tokio::net::TcpStream::from_std(stream).map_err(|error| error.to_string()));
+    let connected =
+        connected.map_err(|error| RuntimeError::Failed(format!("cannot connect to port {port} in the pod: {error}")));
+    connected.map(|stream| Box::new(stream) as BoxDuplex)
 }
 
 fn connect(pid: Option<u64>, port: u16) -> Result<TcpStream, String> {
     if let Some(pid) = pid {
-        let file = std::fs::File::open(format!("/proc/{pid}/ns/net")).map_err(|why| why.to_string())?;
-        setns(file, CloneFlags::CLONE_NEWNET).map_err(|why| why.to_string())?;
+        let file = std::fs::File::open(format!("/proc/{pid}/ns/net")).map_err(|error| error.to_string())?;
+        setns(file, CloneFlags::CLONE_NEWNET).map_err(|error| error.to_string())?;
     }
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let stream = TcpStream::connect_timeout(&address, Duration::from_millis(FORWARD_CONNECT_WAIT));
-    let stream = stream.map_err(|why| why.to_string())?;
-    stream.set_nonblocking(true).map_err(|why| why.to_string())?;
+    let stream = stream.map_err(|error| error.to_string())?;
+    stream.set_nonblocking(true).map_err(|error| error.to_string())?;
     Ok(stream)
 }

@@ -1,17 +1,17 @@
-//! From the table of virtual servers to rules. Pure. It must never let an object's text into a rule unless it has been parsed
-//! or reduced to letters that cannot end a word.
+//! Renders Service ports as nftables rules. Pure. Text from objects must be parsed or sanitized before it enters a
+//! rule, to prevent injection.
 use super::ruleset::{Chain, Ruleset};
 use crate::limits::{SERVICE_CHOICES_BY_RULE, SERVICE_NAME_SHOWN};
 use crate::nft::MARK;
-use crate::service::table::{Endpoint, Policy, ServicePort};
+use crate::service::table::{Endpoint, ServicePort, TrafficPolicy};
 
-/// What the rules must know of this machine.
+/// The properties of the host's network that affect the rules.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
-    /// The addresses of the pods here, once they are known: a range for each agent.
+pub struct NodeNetwork {
+    /// The pod CIDR of each agent on this host, once it is known.
     pub pod_ranges: Vec<String>,
-    /// Whether packets between two pods on the bridge pass these rules. If not, an answer would go past them.
-    pub bridge_is_seen: bool,
+    /// Whether bridged traffic between pods passes netfilter. If not, replies would bypass the reverse NAT.
+    pub bridge_netfilter: bool,
 }
 
 const SERVERS: &str = "servers";
@@ -20,40 +20,44 @@ const CLUSTER_ADDRESSES: &str = "cluster_addresses";
 const REFUSE: &str = "goto refuse";
 
 #[must_use]
-pub fn render(servers: &[ServicePort], place: &Place) -> Ruleset {
-    let mut ruleset = frame(place);
-    let verdicts: Vec<_> = servers.iter().map(|server| chains(&mut ruleset, server, place)).collect();
-    // In order of worth: nobody takes another's cluster address by naming it as an external one.
-    for (server, verdict) in servers.iter().zip(&verdicts) {
-        for ip in &server.cluster_addresses {
+pub fn render(servers: &[ServicePort], node_network: &NodeNetwork) -> Ruleset {
+    let mut ruleset = base_ruleset(node_network);
+    let verdicts: Vec<_> =
+        servers.iter().map(|service_port| add_chains(&mut ruleset, service_port, node_network)).collect();
+    // Cluster IPs come first, so that no Service can capture one by listing it as an external IP.
+    for (service_port, verdict) in servers.iter().zip(&verdicts) {
+        for ip in &service_port.cluster_addresses {
             ruleset.elements.insert((CLUSTER_ADDRESSES, ip.to_string()), String::new());
-            enter(&mut ruleset, server, ip.to_string(), &verdict.cluster);
+            add_address(&mut ruleset, service_port, ip.to_string(), &verdict.cluster);
         }
     }
-    for (server, verdict) in servers.iter().zip(&verdicts) {
-        server.balancer_addresses.iter().for_each(|ip| enter(&mut ruleset, server, ip.to_string(), &verdict.balancer));
-        if let Some(port) = server.node_port {
-            let key = format!("{} . {port}", server.protocol.text());
+    for (service_port, verdict) in servers.iter().zip(&verdicts) {
+        service_port
+            .balancer_addresses
+            .iter()
+            .for_each(|ip| add_address(&mut ruleset, service_port, ip.to_string(), &verdict.balancer));
+        if let Some(port) = service_port.node_port {
+            let key = format!("{} . {port}", service_port.protocol.text());
             ruleset.elements.entry((NODE_PORTS, key)).or_insert_with(|| verdict.external.clone());
         }
     }
-    for (server, verdict) in servers.iter().zip(&verdicts) {
-        for ip in server.external_addresses.iter().map(ToString::to_string) {
+    for (service_port, verdict) in servers.iter().zip(&verdicts) {
+        for ip in service_port.external_addresses.iter().map(ToString::to_string) {
             if !ruleset.elements.contains_key(&(CLUSTER_ADDRESSES, ip.clone())) {
-                enter(&mut ruleset, server, ip, &verdict.external);
+                add_address(&mut ruleset, service_port, ip, &verdict.external);
             }
         }
     }
     ruleset
 }
 
-fn enter(ruleset: &mut Ruleset, server: &ServicePort, ip: String, verdict: &str) {
-    let key = format!("{ip} . {} . {}", server.protocol.text(), server.port);
+fn add_address(ruleset: &mut Ruleset, service_port: &ServicePort, ip: String, verdict: &str) {
+    let key = format!("{ip} . {} . {}", service_port.protocol.text(), service_port.port);
     ruleset.elements.entry((SERVERS, key)).or_insert_with(|| verdict.to_owned());
 }
 
-/// What is there without any service.
-fn frame(place: &Place) -> Ruleset {
+/// The chains and sets that exist without any Service.
+fn base_ruleset(node_network: &NodeNetwork) -> Ruleset {
     let mut ruleset = Ruleset::default();
     for (name, kind, declaration) in [
         (SERVERS, "map", "type ipv4_addr . inet_proto . inet_service : verdict;"),
@@ -63,12 +67,12 @@ fn frame(place: &Place) -> Ruleset {
         ruleset.sets.insert(name.into(), (kind, declaration.into()));
     }
     let mut post = vec![
-        // The mark goes with the packet into tunnels: it is taken off before anything else sees it.
+        // Clear the mark, because an encapsulated packet would inherit it.
         "meta mark and 0x4000 == 0x4000 meta mark set meta mark xor 0x4000 masquerade fully-random".to_owned(),
     ];
-    if !place.bridge_is_seen {
+    if !node_network.bridge_netfilter {
         let hidden = |range| format!("ct status dnat ip saddr {range} ip daddr {range} masquerade fully-random");
-        post.extend(place.pod_ranges.iter().map(hidden));
+        post.extend(node_network.pod_ranges.iter().map(hidden));
     }
     let jump = vec!["jump dispatch".to_owned()];
     for (name, hook, rules) in [
@@ -96,33 +100,36 @@ fn refuse() -> Vec<String> {
     ["meta l4proto tcp reject with tcp reset", "reject with icmp type port-unreachable"].map(str::to_owned).to_vec()
 }
 
-/// What becomes of a connection, by the kind of address it came to.
+/// The verdict for each type of destination address.
 struct Verdicts {
     cluster: String,
     external: String,
     balancer: String,
 }
 
-fn chains(ruleset: &mut Ruleset, server: &ServicePort, place: &Place) -> Verdicts {
-    if server.endpoints.is_empty() {
+fn add_chains(ruleset: &mut Ruleset, service_port: &ServicePort, node_network: &NodeNetwork) -> Verdicts {
+    if service_port.endpoints.is_empty() {
         return Verdicts { cluster: REFUSE.into(), external: REFUSE.into(), balancer: REFUSE.into() };
     }
-    let name = name(server);
-    let anywhere = balance(ruleset, server, "anywhere", &name, &server.endpoints);
-    let here = if server.inside == Policy::Local || server.outside == Policy::Local {
-        balance(ruleset, server, "here", &name, &server.local_endpoints)
+    let name = name(service_port);
+    let anywhere = add_balancing_chain(ruleset, service_port, "anywhere", &name, &service_port.endpoints);
+    let here = if service_port.internal_policy == TrafficPolicy::Local
+        || service_port.external_policy == TrafficPolicy::Local
+    {
+        add_balancing_chain(ruleset, service_port, "here", &name, &service_port.local_endpoints)
     } else {
         String::new()
     };
-    let inside = if server.inside == Policy::Local { &here } else { &anywhere };
+    let internal = if service_port.internal_policy == TrafficPolicy::Local { &here } else { &anywhere };
     let mut cluster = Vec::new();
-    if !place.pod_ranges.is_empty() {
-        // No nameless set: see `choice`.
-        let strangers: String = place.pod_ranges.iter().map(|range| format!("ip saddr != {range} ")).collect();
-        cluster.push(format!("{strangers}{MARK}"));
+    if !node_network.pod_ranges.is_empty() {
+        // Avoid an anonymous set: see `random_choice`.
+        let not_from_pods: String =
+            node_network.pod_ranges.iter().map(|range| format!("ip saddr != {range} ")).collect();
+        cluster.push(format!("{not_from_pods}{MARK}"));
     }
-    cluster.push(inside.clone());
-    let external = external(server, place, &anywhere, &here);
+    cluster.push(internal.clone());
+    let external = external(service_port, node_network, &anywhere, &here);
     let chain = |ruleset: &mut Ruleset, kind: &str, rules: Vec<String>| {
         let name = format!("{kind}-{name}");
         let verdict = format!("goto {name}");
@@ -130,13 +137,13 @@ fn chains(ruleset: &mut Ruleset, server: &ServicePort, place: &Place) -> Verdict
         verdict
     };
     let cluster = chain(ruleset, "cluster", cluster);
-    let has_others = !server.balancer_addresses.is_empty() || !server.external_addresses.is_empty();
-    if server.node_port.is_none() && !has_others {
+    let has_others = !service_port.balancer_addresses.is_empty() || !service_port.external_addresses.is_empty();
+    if service_port.node_port.is_none() && !has_others {
         return Verdicts { cluster, external: String::new(), balancer: String::new() };
     }
     let external = chain(ruleset, "external", external);
-    let balancer = match &server.sources {
-        Some(sources) if !server.balancer_addresses.is_empty() => {
+    let balancer = match &service_port.sources {
+        Some(sources) if !service_port.balancer_addresses.is_empty() => {
             let mut rules: Vec<String> =
                 sources.iter().map(|(ip, length)| format!("ip saddr {ip}/{length} {external}")).collect();
             rules.push("drop".into());
@@ -147,13 +154,13 @@ fn chains(ruleset: &mut Ruleset, server: &ServicePort, place: &Place) -> Verdict
     Verdicts { cluster, external, balancer }
 }
 
-/// From outside. Who is already inside is served from anywhere, whatever the policy.
-fn external(server: &ServicePort, place: &Place, anywhere: &str, here: &str) -> Vec<String> {
-    match server.outside {
-        Policy::Cluster => vec![MARK.to_owned(), anywhere.to_owned()],
-        Policy::Local => {
-            let inside = place.pod_ranges.iter().map(|range| format!("ip saddr {range} {anywhere}"));
-            let mut rules: Vec<String> = inside.collect();
+/// Rules for external addresses. Pods and local processes reach all endpoints, whatever `externalTrafficPolicy` says.
+fn external(service_port: &ServicePort, node_network: &NodeNetwork, anywhere: &str, here: &str) -> Vec<String> {
+    match service_port.external_policy {
+        TrafficPolicy::Cluster => vec![MARK.to_owned(), anywhere.to_owned()],
+        TrafficPolicy::Local => {
+            let internal = node_network.pod_ranges.iter().map(|range| format!("ip saddr {range} {anywhere}"));
+            let mut rules: Vec<String> = internal.collect();
             rules.push(format!("fib saddr type local {MARK} {anywhere}"));
             rules.push(here.to_owned());
             rules
@@ -161,28 +168,34 @@ fn external(server: &ServicePort, place: &Place, anywhere: &str, here: &str) -> 
     }
 }
 
-/// A chain that picks one of these endpoints; the verdict that leads to it.
-fn balance(ruleset: &mut Ruleset, server: &ServicePort, kind: &str, name: &str, endpoints: &[Endpoint]) -> String {
+/// Adds a chain that picks one of the endpoints, and returns the verdict that jumps to it.
+fn add_balancing_chain(
+    ruleset: &mut Ruleset,
+    service_port: &ServicePort,
+    kind: &str,
+    name: &str,
+    endpoints: &[Endpoint],
+) -> String {
     if endpoints.is_empty() {
         return "drop".into();
     }
     let mut rules = Vec::new();
     let mut verdicts = Vec::new();
     for endpoint in endpoints {
-        let (verdict, clients) = lead(ruleset, server, name, *endpoint);
+        let (verdict, clients) = add_endpoint_chain(ruleset, service_port, name, *endpoint);
         rules.extend(clients.map(|clients| format!("ip saddr @{clients} {verdict}")));
         verdicts.push(verdict);
     }
-    rules.extend(choice(&verdicts));
+    rules.extend(random_choice(&verdicts));
     let chain = format!("{kind}-{name}");
     let verdict = format!("goto {chain}");
     ruleset.chains.insert(chain, Chain { hook: None, rules });
     verdict
 }
 
-/// Each with the same likelihood. By rules, not by a nameless map, as long as they are few: the kernel gives a map without a
-/// name one by walking through all there are, and ten thousand of them take it a minute.
-fn choice(verdicts: &[String]) -> Vec<String> {
+/// Picks a verdict uniformly at random. Few verdicts use rules instead of an anonymous map: the kernel scans all maps
+/// to name a new one, which takes a minute for 10,000.
+fn random_choice(verdicts: &[String]) -> Vec<String> {
     let count = verdicts.len();
     if count > SERVICE_CHOICES_BY_RULE {
         let places: Vec<String> =
@@ -196,30 +209,41 @@ fn choice(verdicts: &[String]) -> Vec<String> {
     verdicts.iter().enumerate().map(rule).collect()
 }
 
-/// The chain of one endpoint: the verdict, and the set of the clients that stay with it.
-fn lead(ruleset: &mut Ruleset, server: &ServicePort, name: &str, endpoint: Endpoint) -> (String, Option<String>) {
+/// Adds the chain of one endpoint. Returns its verdict and its session affinity set.
+fn add_endpoint_chain(
+    ruleset: &mut Ruleset,
+    service_port: &ServicePort,
+    name: &str,
+    endpoint: Endpoint,
+) -> (String, Option<String>) {
     let Endpoint { ip, port } = endpoint;
     let chain = format!("to-{ip}-{port}-{name}");
     let mut rules = Vec::new();
-    let clients = server.affinity.map(|seconds| {
+    let clients = service_port.affinity.map(|seconds| {
         let set = format!("clients-{seconds}-{ip}-{port}-{name}");
         ruleset
             .sets
             .insert(set.clone(), ("set", format!("type ipv4_addr; flags dynamic,timeout; timeout {seconds}s;")));
-        // A rule of its own: a full set must not keep the client from being served.
+        // A separate rule, so that a full set does not block the client.
         rules.push(format!("update @{set} {{ ip saddr }}"));
         set
     });
     rules.push(format!("ip saddr {ip} {MARK}"));
-    rules.push(format!("meta l4proto {} dnat to {ip}:{port}", server.protocol.text()));
+    rules.push(format!("meta l4proto {} dnat to {ip}:{port}", service_port.protocol.text()));
     let verdict = format!("goto {chain}");
     ruleset.chains.insert(chain, Chain { hook: None, rules });
     (verdict, clients)
 }
 
-/// Unlike any other server's, and still readable in `nft list table`.
-fn name(server: &ServicePort) -> String {
-    let full = format!("{}:{}:{}:{}", server.service, server.port_name, server.protocol.text(), server.port);
+/// A unique chain suffix that is still readable in `nft list table`.
+fn name(service_port: &ServicePort) -> String {
+    let full = format!(
+        "{}:{}:{}:{}",
+        service_port.service,
+        service_port.port_name,
+        service_port.protocol.text(),
+        service_port.port
+    );
     let digest = crate::image::digest_of(full.as_bytes());
     let shown = full.chars().take(SERVICE_NAME_SHOWN);
     let plain: String = shown.map(|c| if c.is_ascii_alphanumeric() || "-./".contains(c) { c } else { '_' }).collect();

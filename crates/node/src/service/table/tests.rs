@@ -1,4 +1,4 @@
-//! Which servers come of which objects, case by case. It must never need a machine.
+//! Tests of the Service ports that result from Services and EndpointSlices.
 use super::*;
 use serde_json::json;
 
@@ -20,11 +20,11 @@ fn shown(endpoints: &[Endpoint]) -> Vec<String> {
     endpoints.iter().map(|endpoint| format!("{}:{}", endpoint.ip, endpoint.port)).collect()
 }
 
-/// What the endpoints of one port on node `here` come to.
+/// All chosen endpoints of a port, and the local ones of node `here`.
 fn choice(endpoints: Value) -> (Vec<String>, Vec<String>) {
     let spec = json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}]});
     let slices = [slice(json!([{"name": "", "port": 8080, "protocol": "TCP"}]), endpoints)];
-    let servers = servers(&[service(spec)], &slices, "here");
+    let servers = service_ports(&[service(spec)], &slices, "here");
     (shown(&servers[0].endpoints), shown(&servers[0].local_endpoints))
 }
 
@@ -38,9 +38,9 @@ fn what_is_marked_as_headless_is_for_no_proxy() {
         object
     };
     let count = |service: &Value, slice: &Value| -> Vec<usize> {
-        servers(std::slice::from_ref(service), std::slice::from_ref(slice), "here")
+        service_ports(std::slice::from_ref(service), std::slice::from_ref(slice), "here")
             .iter()
-            .map(|server| server.endpoints.len())
+            .map(|service_port| service_port.endpoints.len())
             .collect()
     };
     let service = service(spec);
@@ -69,9 +69,9 @@ fn only_the_best_endpoints_there_are_get_connections() {
         ),
         (json!([draining("10.1.0.1", "there"), unready("10.1.0.2", "here")]), &["10.1.0.1:8080"], &[]),
         (json!([dying("10.1.0.1", "here"), unready("10.1.0.2", "here")]), &[], &[]),
-        // Nothing said: ready, and on no node in particular.
+        // Without conditions and node name: ready, and not local.
         (json!([{"addresses": ["10.1.0.1"]}]), &["10.1.0.1:8080"], &[]),
-        // The same address twice: the better word holds.
+        // For a duplicate address the higher preference wins.
         (json!([draining("10.1.0.1", "here"), ready("10.1.0.1", "here")]), &["10.1.0.1:8080"], &["10.1.0.1:8080"]),
         (json!([{"addresses": ["fd00::1"]}, {"addresses": []}, {}, {"addresses": ["10.1.0.1; drop"]}]), &[], &[]),
     ];
@@ -98,10 +98,17 @@ fn ports_are_joined_by_name_and_protocol() {
     let mut elsewhere = slice(ports.clone(), json!([{"addresses": ["10.8.8.8"]}]));
     elsewhere["metadata"]["namespace"] = "other".into();
     let slices = [slice(ports, json!([{"addresses": ["10.1.0.1"]}])), other, elsewhere];
-    let servers = servers(&[service(spec)], &slices, "here");
+    let servers = service_ports(&[service(spec)], &slices, "here");
     let found: Vec<_> = servers
         .iter()
-        .map(|server| (server.port_name.as_str(), server.protocol.text(), server.port, shown(&server.endpoints)))
+        .map(|service_port| {
+            (
+                service_port.port_name.as_str(),
+                service_port.protocol.text(),
+                service_port.port,
+                shown(&service_port.endpoints),
+            )
+        })
         .collect();
     let expected = [
         ("dns", "udp", 53, vec!["10.1.0.1:5353".to_owned()]),
@@ -124,11 +131,11 @@ fn services_without_an_address_of_their_own_are_skipped() {
         json!({"clusterIP": "fd00::1", "ports": ports}),
         json!({"clusterIP": "10.96.0.1", "ports": "nonsense"}),
     ] {
-        assert_eq!(servers(&[service(spec.clone())], &[], "here"), [], "{spec}");
+        assert_eq!(service_ports(&[service(spec.clone())], &[], "here"), [], "{spec}");
     }
     let mut given = service(json!({"clusterIP": "10.96.0.1", "ports": ports}));
     given["metadata"]["labels"] = json!({"service.kubernetes.io/service-proxy-name": "mesh"});
-    assert_eq!(servers(&[given, json!(null), json!(3)], &[json!([])], "here"), []);
+    assert_eq!(service_ports(&[given, json!(null), json!(3)], &[json!([])], "here"), []);
 }
 
 #[test]
@@ -140,18 +147,21 @@ fn addresses_policies_and_affinity_are_taken_over() {
     let mut object = service(spec);
     object["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.8", "ipMode": "VIP"},
         {"ip": "192.0.2.9", "ipMode": "Proxy"}, {"hostname": "a.example"}]}});
-    let server = servers(std::slice::from_ref(&object), &[], "here").remove(0);
-    assert_eq!(server.service, "shop/web");
-    assert_eq!(server.external_addresses, [Ipv4Addr::new(192, 0, 2, 7)].into());
-    assert_eq!(server.balancer_addresses, [Ipv4Addr::new(192, 0, 2, 8)].into());
-    assert_eq!(server.node_port, Some(30080));
-    assert_eq!(server.sources, Some([(Ipv4Addr::new(198, 51, 100, 0), 24)].into()));
-    assert_eq!(server.affinity, Some(SERVICE_AFFINITY_SECONDS));
-    assert_eq!((server.inside, server.outside), (Policy::Local, Policy::Local));
+    let service_port = service_ports(std::slice::from_ref(&object), &[], "here").remove(0);
+    assert_eq!(service_port.service, "shop/web");
+    assert_eq!(service_port.external_addresses, [Ipv4Addr::new(192, 0, 2, 7)].into());
+    assert_eq!(service_port.balancer_addresses, [Ipv4Addr::new(192, 0, 2, 8)].into());
+    assert_eq!(service_port.node_port, Some(30080));
+    assert_eq!(service_port.sources, Some([(Ipv4Addr::new(198, 51, 100, 0), 24)].into()));
+    assert_eq!(service_port.affinity, Some(SERVICE_AFFINITY_SECONDS));
+    assert_eq!(
+        (service_port.internal_policy, service_port.external_policy),
+        (TrafficPolicy::Local, TrafficPolicy::Local)
+    );
     object["spec"]["sessionAffinityConfig"] = json!({"clientIP": {"timeoutSeconds": 9_999_999}});
     object["spec"]["loadBalancerSourceRanges"] = json!(["10.0.0.0/8", "0.0.0.0/0"]);
     object["spec"]["type"] = "ClusterIP".into();
-    let server = servers(std::slice::from_ref(&object), &[], "here").remove(0);
-    assert_eq!((server.affinity, server.node_port, server.sources), (Some(86_400), None, None));
-    assert!(server.balancer_addresses.is_empty());
+    let service_port = service_ports(std::slice::from_ref(&object), &[], "here").remove(0);
+    assert_eq!((service_port.affinity, service_port.node_port, service_port.sources), (Some(86_400), None, None));
+    assert!(service_port.balancer_addresses.is_empty());
 }

@@ -1,14 +1,14 @@
 //! Checks cluster DNS on every machine. A Service resolves to its cluster IP, a headless Service to its ready pods, and
 //! the host name of such a pod to the pod's address.
 use api::object::Object;
-use node::dns::Known;
-use node::dns::zone::{Data, Found, Zone};
+use node::dns::DnsInputs;
+use node::dns::zone::{Lookup, RecordData, Zone};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
 
 /// Reports the first name that resolves wrongly on the machine of a registered node.
-pub(super) fn check_dns(view: &View, machines: &BTreeMap<String, Option<Known>>) -> Result<(), String> {
+pub(super) fn check_dns(view: &View, machines: &BTreeMap<String, Option<DnsInputs>>) -> Result<(), String> {
     for (node, known) in machines.iter().filter(|(name, _)| view.get("nodes", "", name).is_some()) {
         let Some(known) = known else { return Err(format!("node {node} has no DNS records")) };
         let zone = Zone::new(known);
@@ -46,9 +46,9 @@ fn check_service(view: &View, zone: &Zone, service: &Object) -> Result<(), Strin
 }
 
 fn check_addresses(zone: &Zone, name: &str, wanted: &BTreeSet<String>) -> Result<(), String> {
-    let Found::Here(data) = zone.find(name) else { return Err(format!("the name {name} does not exist")) };
-    let address = |data: &Data| match data {
-        Data::Address(address) => Some(address.to_string()),
+    let Lookup::Records(data) = zone.find(name) else { return Err(format!("the name {name} does not exist")) };
+    let address = |data: &RecordData| match data {
+        RecordData::Address(address) => Some(address.to_string()),
         _ => None,
     };
     let there: BTreeSet<String> = data.iter().filter_map(address).collect();

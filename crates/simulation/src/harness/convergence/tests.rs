@@ -4,9 +4,9 @@ use super::routes::check_routes;
 use api::command::{Change, Command, CommandId, Condition, Entry, Write};
 use api::object::key::Key;
 use api::revision::{Millis, Revision};
-use node::dns::Known;
-use node::network::address::Range;
-use node::network::routes::{Reach, Route};
+use node::dns::DnsInputs;
+use node::network::address::Cidr;
+use node::network::routes::{DesiredRoutes, Route};
 use serde_json::{Value, json};
 use store::view::View;
 
@@ -24,7 +24,7 @@ fn view(objects: &[(&str, Value)]) -> View {
 }
 
 fn route(number: u8) -> Route {
-    let range = Range::parse(&format!("10.244.{number}.0/24")).expect("a range");
+    let range = Cidr::parse(&format!("10.244.{number}.0/24")).expect("a range");
     Route { node: format!("n{number}"), range, address: [192, 0, 2, number].into() }
 }
 
@@ -40,7 +40,7 @@ fn a_missing_route_a_stale_route_and_a_pod_outside_its_range_are_found() {
     let check = |address: &str, others: Vec<Route>| {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "d", "name": "p"},
             "spec": {"nodeName": "n2"}, "status": {"phase": "Running", "podIP": address}});
-        let machines = [("n1".into(), Some(Reach { own: Some(route(1).range), others }))];
+        let machines = [("n1".into(), Some(DesiredRoutes { own: Some(route(1).range), others }))];
         check_routes(&view(&[node(1), node(2), ("pods", pod)]), &machines.into())
     };
     assert_eq!(check("10.244.2.5", vec![route(2)]), Ok(()));
@@ -54,7 +54,7 @@ fn a_missing_route_a_stale_route_and_a_pod_outside_its_range_are_found() {
 fn a_missing_name_and_a_stale_address_are_found() {
     let service = |address: &str| json!({"apiVersion": "v1", "kind": "Service", "metadata": {"namespace": "d", "name": "web"}, "spec": {"clusterIP": address}});
     let check = |services: Vec<Value>| {
-        let known = Known { domain: "cluster.local".into(), services, ..Known::default() };
+        let known = DnsInputs { domain: "cluster.local".into(), services, ..DnsInputs::default() };
         check_dns(&view(&[node(1), ("services", service("10.96.0.7"))]), &[("n1".into(), Some(known))].into())
     };
     assert_eq!(check(vec![service("10.96.0.7")]), Ok(()));

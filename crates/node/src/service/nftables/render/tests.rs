@@ -1,6 +1,6 @@
-//! What the rules are, and the steps between them, case by case. It must never need nft.
+//! Tests of the rendered rules and their diffs. They do not need nft.
 use super::*;
-use crate::service::table::servers;
+use crate::service::table::service_ports;
 use serde_json::{Value, json};
 
 fn objects(name: &str, spec: Value, endpoints: &[&str]) -> (Value, Value) {
@@ -17,8 +17,8 @@ fn objects(name: &str, spec: Value, endpoints: &[&str]) -> (Value, Value) {
 
 fn ruleset(objects: &[(Value, Value)]) -> Ruleset {
     let (services, slices): (Vec<_>, Vec<_>) = objects.iter().cloned().unzip();
-    let place = Place { pod_ranges: vec!["10.1.0.0/24".into()], bridge_is_seen: true };
-    render(&servers(&services, &slices, "here"), &place)
+    let node_network = NodeNetwork { pod_ranges: vec!["10.1.0.0/24".into()], bridge_netfilter: true };
+    render(&service_ports(&services, &slices, "here"), &node_network)
 }
 
 fn verdicts(ruleset: &Ruleset, set: &str) -> Vec<(String, String)> {
@@ -33,7 +33,7 @@ fn pairs(all: &[(&str, &str)]) -> Vec<(String, String)> {
 #[test]
 fn one_service_is_a_way_in_a_choice_and_a_way_out() {
     let spec = json!({"type": "NodePort", "clusterIP": "10.96.0.1", "ports": [{"port": 80, "nodePort": 30080}]});
-    let text = ruleset(&[objects("web", spec, &["10.1.0.1", "10.1.0.2"])]).whole("t");
+    let text = ruleset(&[objects("web", spec, &["10.1.0.1", "10.1.0.2"])]).replace_script("t");
     let name = "805b47b45a7b-shop/web__tcp_80";
     let name =
         text.split_once("add chain ip t anywhere-").map_or(name, |(_, rest)| rest.lines().next().unwrap_or(name));
@@ -84,18 +84,18 @@ fn without_endpoints_every_way_in_is_refused_and_without_local_ones_only_strange
 #[test]
 fn few_are_chosen_among_by_rules_and_many_by_a_map() {
     let verdicts = |count: usize| (0..count).map(|index| format!("goto e{index}")).collect::<Vec<_>>();
-    assert_eq!(choice(&verdicts(1)), ["goto e0"]);
+    assert_eq!(random_choice(&verdicts(1)), ["goto e0"]);
     assert_eq!(
-        choice(&verdicts(3)),
+        random_choice(&verdicts(3)),
         ["numgen random mod 3 == 0 goto e0", "numgen random mod 2 == 0 goto e1", "goto e2"]
     );
-    assert_eq!(choice(&verdicts(SERVICE_CHOICES_BY_RULE)).len(), SERVICE_CHOICES_BY_RULE);
-    let many = choice(&verdicts(SERVICE_CHOICES_BY_RULE + 1));
+    assert_eq!(random_choice(&verdicts(SERVICE_CHOICES_BY_RULE)).len(), SERVICE_CHOICES_BY_RULE);
+    let many = random_choice(&verdicts(SERVICE_CHOICES_BY_RULE + 1));
     assert!(many.len() == 1 && many[0].starts_with("numgen random mod 33 vmap { 0 : goto e0, 1 : goto e1"), "{many:?}");
 }
 
 #[test]
-fn nobody_takes_the_address_of_another() {
+fn an_external_ip_cannot_capture_a_cluster_ip() {
     let first = json!({"clusterIP": "10.96.0.9", "externalIPs": ["10.96.0.1"], "ports": [{"port": 80}, {"port": 81, "name": "more"}]});
     let second = json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}]});
     let ruleset = ruleset(&[objects("a", first, &["10.1.0.1"]), objects("b", second, &["10.1.0.2"])]);
@@ -107,7 +107,7 @@ fn nobody_takes_the_address_of_another() {
 #[test]
 fn no_name_ends_a_word() {
     let spec = json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80, "name": "x }\nflush ruleset; \"#"}]});
-    let text = ruleset(&[objects("evil { $name }", spec, &["10.1.0.1"])]).whole("t");
+    let text = ruleset(&[objects("evil { $name }", spec, &["10.1.0.1"])]).replace_script("t");
     assert!(!text.contains("flush ruleset") && !text.contains(['"', '$', '#']), "{text}");
     assert!(text.lines().all(|line| line.starts_with("add ") || line.starts_with("delete ")));
 }
@@ -118,8 +118,8 @@ fn a_step_touches_what_changed_and_no_more() {
     let other = objects("other", json!({"clusterIP": "10.96.0.2", "ports": [{"port": 80}]}), &["10.1.0.9"]);
     let before = ruleset(&[objects("web", spec.clone(), &["10.1.0.1", "10.1.0.2"]), other.clone()]);
     let after = ruleset(&[objects("web", spec, &["10.1.0.2", "10.1.0.3"]), other.clone()]);
-    assert_eq!(before.step(&before, "t"), "");
-    let text = after.step(&before, "t");
+    assert_eq!(before.diff_script(&before, "t"), "");
+    let text = after.diff_script(&before, "t");
     let plain = |text: &str| -> Vec<String> {
         text.lines()
             .map(|line| line.split_whitespace().take(5).collect::<Vec<_>>().join(" "))
@@ -139,9 +139,9 @@ fn a_step_touches_what_changed_and_no_more() {
     ];
     assert_eq!(found, expected, "{text}");
     assert!(!text.contains("shop/other"));
-    // The last endpoint goes: the verdict changes, and the old one is taken away first.
+    // Removing the last endpoint changes the verdict, and the old element is deleted first.
     let none = ruleset(&[objects("web", json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}]}), &[]), other]);
-    let text = none.step(&after, "t");
+    let text = none.diff_script(&after, "t");
     assert!(text.starts_with("delete element ip t servers { 10.96.0.1 . tcp . 80 }\n"), "{text}");
     assert!(text.contains("\nadd element ip t servers { 10.96.0.1 . tcp . 80 : goto refuse }\n"), "{text}");
 }

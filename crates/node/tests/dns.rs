@@ -1,13 +1,13 @@
-//! The node's name server, the real process, asked by a pod, by the machine and by a stranger. Each test has namespaces of its own; it needs
-//! root, nft and ip.
-use crate::lab;
-use crate::lab::{Lab, NODE, STRANGER, thread};
+//! Queries the real DNS server process from a pod, the node and an external host. Each test has its own namespaces.
+//! Needs root, nft and ip.
+use crate::test_network;
+use crate::test_network::{EXTERNAL, NODE, TestNetwork, thread};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt};
 use nix::unistd::Pid;
-use node::dns::resident::Resident;
-use node::dns::{Known, Names as _};
-use node::network::address::Range;
+use node::dns::supervisor::DnsSupervisor;
+use node::dns::{ClusterDns as _, DnsInputs};
+use node::network::address::Cidr;
 use node::shim::protocol;
 use serde_json::{Value, json};
 use simple_dns::rdata::{A, RData};
@@ -28,14 +28,14 @@ struct Node(tempfile::TempDir);
 impl Node {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("resolv.conf"), format!("nameserver {OWN}\nnameserver {STRANGER}\n"))
+        std::fs::write(dir.path().join("resolv.conf"), format!("nameserver {OWN}\nnameserver {EXTERNAL}\n"))
             .expect("writes");
         Self(dir)
     }
 
-    fn names(&self) -> Resident {
+    fn names(&self) -> DnsSupervisor {
         let binary = Path::new(env!("CARGO_BIN_EXE_rutter-shim"));
-        Resident::new(self.0.path(), binary, &self.0.path().join("resolv.conf"), "exam", false)
+        DnsSupervisor::new(self.0.path(), binary, &self.0.path().join("resolv.conf"), "test", false)
     }
 
     fn pid(&self) -> Option<Pid> {
@@ -52,14 +52,14 @@ impl Drop for Node {
     }
 }
 
-/// Runs it in the node's namespace, with threads that are in it too.
-fn run<T: Send>(lab: &Lab, work: impl Future<Output = T> + Send) -> T {
+/// Runs the future on a runtime whose threads are in the node's namespace.
+fn run<T: Send>(net: &TestNetwork, work: impl Future<Output = T> + Send) -> T {
     let runtime =
         || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
-    lab.in_node(|| runtime().block_on(work))
+    net.in_node(|| runtime().block_on(work))
 }
 
-fn known(address: &str, settings: Option<Value>) -> Known {
+fn known(address: &str, settings: Option<Value>) -> DnsInputs {
     let service = |name: &str, spec: Value| json!({"metadata": {"namespace": "shop", "name": name}, "spec": spec});
     let services = vec![
         service("web", json!({"clusterIP": address})),
@@ -68,8 +68,8 @@ fn known(address: &str, settings: Option<Value>) -> Known {
     ];
     let endpoints: Vec<Value> = (1..=200).map(|n| json!({"addresses": [format!("10.244.9.{n}")]})).collect();
     let slice = json!({"metadata": {"namespace": "shop", "labels": {"kubernetes.io/service-name": "many"}}, "endpoints": endpoints});
-    let range = Range::parse(&format!("{OWN}/24")).ok();
-    Known { domain: "cluster.local".into(), range, services, slices: vec![slice], settings }
+    let range = Cidr::parse(&format!("{OWN}/24")).ok();
+    DnsInputs { domain: "cluster.local".into(), range, services, slices: vec![slice], settings }
 }
 
 fn question(name: &str) -> Vec<u8> {
@@ -80,7 +80,7 @@ fn question(name: &str) -> Vec<u8> {
     packet.build_bytes_vec().expect("a question")
 }
 
-/// How many addresses there are, the first, and whether some are missing.
+/// The number of addresses, the first one, and whether the response is truncated.
 fn read(reply: &[u8]) -> (usize, String, bool) {
     let packet = Packet::parse(reply).expect("an answer");
     assert_eq!(packet.id(), 77);
@@ -93,7 +93,7 @@ fn read(reply: &[u8]) -> (usize, String, bool) {
 }
 
 fn udp(name: &str) -> Option<(usize, String, bool)> {
-    let socket = lab::udp(OWN, 53);
+    let socket = test_network::udp(OWN, 53);
     let mut buffer = [0; 4_096];
     let length = socket.send(&question(name)).and_then(|_| socket.recv(&mut buffer)).ok()?;
     Some(read(&buffer[..length]))
@@ -115,7 +115,7 @@ fn is(address: &str) -> Option<(usize, String, bool)> {
     Some((1, address.to_owned(), false))
 }
 
-/// Another name server, which says the same to everybody.
+/// An upstream server that answers every query with `address`.
 fn upstream(port: u16, address: Ipv4Addr) {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).expect("a port");
     thread(move || {
@@ -131,68 +131,68 @@ fn upstream(port: u16, address: Ipv4Addr) {
 
 #[test]
 fn pods_and_the_machine_resolve_names_and_strangers_do_not() {
-    let Some(lab) = Lab::open(1) else { return };
+    let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();
-    lab.outside(|| {
-        // The stranger knows the way, and yet is not answered.
+    net.outside(|| {
+        // The external host has a route to the server, but gets no response.
         let route = ["route", "add", "10.244.201.0/24", "via", NODE];
         assert!(Command::new("ip").args(route).status().expect("ip runs").success());
         upstream(53, Ipv4Addr::new(203, 0, 113, 1));
         upstream(5300, Ipv4Addr::new(203, 0, 113, 2));
     });
-    run(&lab, async {
+    run(&net, async {
         let names = node.names();
         assert_eq!(names.apply(&known("10.96.0.7", None)).await, Ok(None));
         for ask in [udp, tcp] {
-            assert_eq!((lab.in_pod(0, || ask(WEB)), lab.in_node(|| ask(WEB))), (is("10.96.0.7"), is("10.96.0.7")));
-            assert_eq!(lab.in_pod(0, || ask("nobody.shop.svc.cluster.local")), Some((0, "NameError".into(), false)));
-            assert_eq!(lab.outside(|| ask(WEB)), None);
+            assert_eq!((net.in_pod(0, || ask(WEB)), net.in_node(|| ask(WEB))), (is("10.96.0.7"), is("10.96.0.7")));
+            assert_eq!(net.in_pod(0, || ask("nobody.shop.svc.cluster.local")), Some((0, "NameError".into(), false)));
+            assert_eq!(net.outside(|| ask(WEB)), None);
         }
-        let (some, _, cut) = lab.in_pod(0, || udp("many.shop.svc.cluster.local")).expect("an answer");
+        let (some, _, cut) = net.in_pod(0, || udp("many.shop.svc.cluster.local")).expect("an answer");
         assert!(some > 20 && cut, "{some}");
-        assert_eq!(lab.in_pod(0, || tcp("many.shop.svc.cluster.local")).expect("an answer").0, 200);
-        // The first server of the machine is this one itself, which is not asked.
-        assert_eq!(lab.in_pod(0, || udp("example.com")), is("203.0.113.1"));
-        assert_eq!(lab.in_pod(0, || udp("out.shop.svc.cluster.local")), is("203.0.113.1"));
-        let stubs = json!({"data": {"stubDomains": format!("{{\"corp\": [\"{STRANGER}:5300\"]}}")}});
+        assert_eq!(net.in_pod(0, || tcp("many.shop.svc.cluster.local")).expect("an answer").0, 200);
+        // The first server in `resolv.conf` is this server itself, and is skipped.
+        assert_eq!(net.in_pod(0, || udp("example.com")), is("203.0.113.1"));
+        assert_eq!(net.in_pod(0, || udp("out.shop.svc.cluster.local")), is("203.0.113.1"));
+        let stubs = json!({"data": {"stubDomains": format!("{{\"corp\": [\"{EXTERNAL}:5300\"]}}")}});
         assert_eq!(names.apply(&known("10.96.0.8", Some(stubs))).await, Ok(None));
-        assert_eq!(lab.in_pod(0, || udp("db.corp")), is("203.0.113.2"));
-        assert_eq!(lab.in_pod(0, || udp(WEB)), is("10.96.0.8"));
+        assert_eq!(net.in_pod(0, || udp("db.corp")), is("203.0.113.2"));
+        assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.8"));
         names.remove().await.expect("ends it");
-        assert_eq!((lab.in_pod(0, || udp(WEB)), node.pid()), (None, None));
+        assert_eq!((net.in_pod(0, || udp(WEB)), node.pid()), (None, None));
     });
 }
 
 #[test]
 fn it_outlives_the_agent_and_comes_back_when_killed() {
-    let Some(lab) = Lab::open(1) else { return };
+    let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();
-    run(&lab, async { node.names().apply(&known("10.96.0.7", None)).await }).expect("starts");
+    run(&net, async { node.names().apply(&known("10.96.0.7", None)).await }).expect("starts");
     let pid = node.pid().expect("it runs");
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     assert!(
         status.contains("Uid:\t65534\t65534\t65534\t65534") && status.contains("CapEff:\t0000000000000000"),
         "{status}"
     );
-    assert_eq!(lab.in_pod(0, || udp(WEB)), is("10.96.0.7"), "the agent is gone");
-    run(&lab, async {
+    assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.7"), "the agent is gone");
+    run(&net, async {
         let names = node.names();
         names.apply(&known("10.96.0.8", None)).await.expect("tells it");
-        assert_eq!((lab.in_pod(0, || udp(WEB)), node.pid()), (is("10.96.0.8"), Some(pid)));
+        assert_eq!((net.in_pod(0, || udp(WEB)), node.pid()), (is("10.96.0.8"), Some(pid)));
         kill(pid, Signal::SIGKILL).expect("kills it");
-        back(&lab).await;
+        back(&net).await;
     });
-    // No member has told the next agent anything yet.
+    // The new agent has not received anything from a member yet.
     kill(node.pid().expect("it runs"), Signal::SIGKILL).expect("kills it");
-    run(&lab, async {
+    run(&net, async {
         let _names = node.names();
-        back(&lab).await;
+        back(&net).await;
     });
 }
 
-async fn back(lab: &Lab) {
+async fn back(net: &TestNetwork) {
     for _ in 0..50 {
-        if lab.in_pod(0, || udp(WEB)) == is("10.96.0.8") {
+        if net.in_pod(0, || udp(WEB)) == is("10.96.0.8") {
             return;
         }
         rt::sleep(Duration::from_millis(100)).await;
@@ -201,24 +201,24 @@ async fn back(lab: &Lab) {
 }
 
 #[test]
-fn a_taken_port_and_a_missing_address_are_told() {
-    let Some(lab) = Lab::open(1) else { return };
+fn a_port_in_use_and_a_missing_address_are_reported() {
+    let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();
-    run(&lab, async {
+    run(&net, async {
         let names = node.names();
-        let elsewhere = Known { range: Range::parse("10.244.202.0/24").ok(), ..known("10.96.0.7", None) };
-        let why = names.apply(&elsewhere).await.expect_err("the address is not there");
-        assert!(why.contains("10.244.202.1, where pods ask for names, is no address of this machine yet"), "{why}");
+        let elsewhere = DnsInputs { range: Cidr::parse("10.244.202.0/24").ok(), ..known("10.96.0.7", None) };
+        let error = names.apply(&elsewhere).await.expect_err("the address is not there");
+        assert!(error.contains("the DNS address 10.244.202.1 is not assigned to this host yet"), "{error}");
         let others = (UdpSocket::bind("0.0.0.0:53").expect("free"), TcpListener::bind("0.0.0.0:53").expect("free"));
         let remark = names.apply(&known("10.96.0.7", None)).await.expect("it serves").expect("a remark");
-        assert!(remark.contains("port 53 of 10.244.201.1 is taken by another program"), "{remark}");
+        assert!(remark.contains("port 53 of 10.244.201.1 is in use by another program"), "{remark}");
         for ask in [udp, tcp] {
-            assert_eq!((lab.in_pod(0, || ask(WEB)), lab.in_node(|| ask(WEB))), (is("10.96.0.7"), is("10.96.0.7")));
+            assert_eq!((net.in_pod(0, || ask(WEB)), net.in_node(|| ask(WEB))), (is("10.96.0.7"), is("10.96.0.7")));
         }
         drop(others);
         assert_eq!(names.apply(&known("10.96.0.7", None)).await, Ok(None), "the port is free again");
-        assert_eq!(lab.in_pod(0, || udp(WEB)), is("10.96.0.7"));
-        assert!(!lab.nft(&["list", "ruleset"]).contains("rutter_names"));
+        assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.7"));
+        assert!(!net.nft(&["list", "ruleset"]).contains("rutter_names"));
         names.remove().await.expect("ends it");
     });
 }

@@ -1,14 +1,13 @@
-//! A network namespace for a test, without a name, so that nothing of it is left when the test and what it started have ended.
-//! It never changes the namespace of the thread that asks.
+//! An unnamed network namespace that disappears with the test and its processes. The calling thread never enters it.
 use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::File;
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
 
-/// One network namespace, which lives as long as somebody holds it.
-pub(crate) struct Place(File);
+/// A handle that keeps a network namespace alive.
+pub(crate) struct NetworkNamespace(File);
 
-impl Place {
+impl NetworkNamespace {
     pub(crate) fn new() -> Self {
         let made = std::thread::scope(|scope| {
             let work = || {
@@ -20,18 +19,18 @@ impl Place {
         Self(made.expect("a namespace"))
     }
 
-    /// One that somebody else made.
+    /// Wraps an existing namespace.
     #[allow(dead_code, reason = "not every test has such")]
     pub(crate) fn of(namespace: File) -> Self {
         Self(namespace)
     }
 
-    /// What another program calls it.
+    /// The path by which other programs can open it.
     pub(crate) fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
     }
 
-    /// Does it on a thread that is in the namespace; so is every process that it starts.
+    /// Runs `body` on a thread in the namespace. Child processes inherit the namespace.
     pub(crate) fn run<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
         let done = std::thread::scope(|scope| {
             let work = || {
@@ -40,24 +39,24 @@ impl Place {
             };
             scope.spawn(work).join()
         });
-        done.unwrap_or_else(|why| std::panic::resume_unwind(why))
+        done.unwrap_or_else(|error| std::panic::resume_unwind(error))
     }
 }
 
-/// Whether this machine can have namespaces and rules; says so if not.
-pub(crate) fn able() -> bool {
-    let able = nix::unistd::geteuid().is_root() && has("nft") && has("ip");
-    if !able {
+/// Whether this machine supports namespaces and nftables. Prints a message if not.
+pub(crate) fn is_supported() -> bool {
+    let is_supported = nix::unistd::geteuid().is_root() && has("nft") && has("ip");
+    if !is_supported {
         eprintln!("skipped: needs root, nft and ip");
     }
-    able
+    is_supported
 }
 
 pub(crate) fn has(tool: &str) -> bool {
     Command::new(tool).arg("--version").output().is_ok()
 }
 
-/// Runs a tool whose words are parted by blanks.
+/// Runs a space-separated command, which must succeed.
 pub(crate) fn must(words: &str) {
     let mut words = words.split(' ');
     let output = Command::new(words.next().expect("a program")).args(words).output().expect("runs");

@@ -1,8 +1,8 @@
-//! What an engine hands over of a process it started. A shape only.
+//! A child process that an engine has started.
 use std::os::fd::OwnedFd;
 
-/// A process that runs, and our ends of its standard streams.
-pub(super) struct Started {
+/// A running process and the shim's ends of its standard streams.
+pub(super) struct ChildProcess {
     pub(super) pid: i32,
     pub(super) stdin: Option<OwnedFd>,
     /// With a terminal: its master; `stderr` is absent then.

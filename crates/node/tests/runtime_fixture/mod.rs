@@ -1,9 +1,10 @@
-//! What the tests stand on: a directory, an image of busybox made here, and a runtime of each kind, if this machine can run it.
+//! The fixture of runtime tests: a directory, a locally built busybox image, and each runtime that this machine
+//! supports.
 pub(crate) mod containerd;
 
 use containerd::Containerd;
 use node::image::archive;
-use node::image::store::Images;
+use node::image::store::ImageStore;
 use node::network::PodNetwork;
 use node::network::bridge::Bridge;
 use node::runtime::Runtime;
@@ -14,9 +15,9 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(crate) const IMAGE: &str = "localhost/busybox:exam";
+pub(crate) const IMAGE: &str = "localhost/busybox:test";
 
-pub(crate) struct Ground {
+pub(crate) struct RuntimeFixture {
     dir: tempfile::TempDir,
     kind: Kind,
 }
@@ -27,7 +28,7 @@ enum Kind {
 }
 
 #[allow(dead_code, reason = "each test file uses its part")]
-impl Ground {
+impl RuntimeFixture {
     pub(crate) fn process() -> Result<Self, String> {
         Self::new(Engine::Process, "")
     }
@@ -39,21 +40,21 @@ impl Ground {
         Self::new(Engine::Oci, &format!("rx{}", std::process::id()))
     }
 
-    /// A containerd of the test's own.
+    /// Starts a private containerd.
     pub(crate) async fn containerd() -> Result<Self, String> {
-        let dir = tempfile::tempdir().map_err(|why| why.to_string())?;
+        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let kind = Kind::Cri(Containerd::start(dir.path(), true).await?);
         Ok(Self { dir, kind })
     }
 
     fn new(engine: Engine, bridge: &str) -> Result<Self, String> {
-        let dir = tempfile::tempdir().map_err(|why| why.to_string())?;
+        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let archive_path = dir.path().join("busybox.tar");
         busybox(&archive_path)?;
-        let images = Images::open(&dir.path().join("images"), &shim())?;
+        let images = ImageStore::open(&dir.path().join("images"), &shim())?;
         archive::load(&images, &archive_path, None)?;
-        let network = Bridge::new(dir.path(), &format!("exam{}", std::process::id()), bridge);
-        network.set_range("10.244.200.0/24")?;
+        let network = Bridge::new(dir.path(), &format!("test{}", std::process::id()), bridge);
+        network.set_pod_cidr("10.244.200.0/24")?;
         Ok(Self { dir, kind: Kind::Embedded { engine, network: Arc::new(network) } })
     }
 
@@ -65,7 +66,7 @@ impl Ground {
         IMAGE
     }
 
-    /// A shim of ours is beside the pods, and the built-in image is here.
+    /// Whether this is the built-in runtime, with Rutter's shim and the built-in image.
     pub(crate) fn embedded(&self) -> bool {
         matches!(self.kind, Kind::Embedded { .. })
     }
@@ -75,12 +76,12 @@ impl Ground {
             Kind::Embedded { engine, network } => (*engine, network.clone()),
             Kind::Cri(containerd) => {
                 let made = Cri::open(&containerd.socket()).await;
-                return made.map(|runtime| Box::new(runtime) as Box<dyn Runtime>).map_err(|why| why.to_string());
+                return made.map(|runtime| Box::new(runtime) as Box<dyn Runtime>).map_err(|error| error.to_string());
             }
         };
-        let images = Arc::new(Images::open(&self.dir.path().join("images"), &shim())?);
+        let images = Arc::new(ImageStore::open(&self.dir.path().join("images"), &shim())?);
         let made = Embedded::open(self.dir.path(), &shim(), engine, images, network, vec![]).await;
-        made.map(|runtime| Box::new(runtime) as Box<dyn Runtime>).map_err(|why| why.to_string())
+        made.map(|runtime| Box::new(runtime) as Box<dyn Runtime>).map_err(|error| error.to_string())
     }
 
     pub(crate) async fn clean(self) {
@@ -94,7 +95,7 @@ pub(crate) fn shim() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_rutter-shim"))
 }
 
-/// The first of `files` that the cgroup of a container or pod has: each version of cgroups has names of its own.
+/// The first of `files` that exists in the cgroup of a container or pod. The names differ between cgroup v1 and v2.
 #[allow(dead_code, reason = "each test file uses its part")]
 pub(crate) fn cgroup_file(container: &str, files: &[&str]) -> Option<PathBuf> {
     let mut dirs = vec![PathBuf::from("/sys/fs/cgroup")];
@@ -138,37 +139,37 @@ fn on_path(tool: &str) -> bool {
 
 /// An OCI archive with busybox and its links, as a registry would hold it.
 pub(crate) fn busybox(path: &Path) -> Result<(), String> {
-    busybox_that(path, IMAGE, &["/bin/sh"])
+    busybox_with_command(path, IMAGE, &["/bin/sh"])
 }
 
-/// The same under another name, with another command.
-fn busybox_that(path: &Path, name: &str, command: &[&str]) -> Result<(), String> {
+/// Like `busybox`, with another name and command.
+fn busybox_with_command(path: &Path, name: &str, command: &[&str]) -> Result<(), String> {
     let binary = ["/bin/busybox", "/usr/bin/busybox"]
         .iter()
         .find(|path| Path::new(path).exists())
         .ok_or("needs busybox-static")?;
-    let list = std::process::Command::new(binary).arg("--list").output().map_err(|why| why.to_string())?;
+    let list = std::process::Command::new(binary).arg("--list").output().map_err(|error| error.to_string())?;
     let mut layer = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_uid(0);
     header.set_gid(0);
     header.set_mtime(0);
-    let bytes = std::fs::read(binary).map_err(|why| why.to_string())?;
+    let bytes = std::fs::read(binary).map_err(|error| error.to_string())?;
     for dir in ["bin/", "etc/", "tmp/", "proc/", "sys/", "dev/", "var/"] {
         header.set_entry_type(tar::EntryType::Directory);
         header.set_mode(0o755);
         header.set_size(0);
-        layer.append_data(&mut header, dir, std::io::empty()).map_err(|why| why.to_string())?;
+        layer.append_data(&mut header, dir, std::io::empty()).map_err(|error| error.to_string())?;
     }
     header.set_entry_type(tar::EntryType::Regular);
     header.set_size(bytes.len() as u64);
-    layer.append_data(&mut header, "bin/busybox", &bytes[..]).map_err(|why| why.to_string())?;
+    layer.append_data(&mut header, "bin/busybox", &bytes[..]).map_err(|error| error.to_string())?;
     for name in String::from_utf8_lossy(&list.stdout).lines().filter(|name| *name != "busybox") {
         header.set_entry_type(tar::EntryType::Symlink);
         header.set_size(0);
-        layer.append_link(&mut header, format!("bin/{name}"), "busybox").map_err(|why| why.to_string())?;
+        layer.append_link(&mut header, format!("bin/{name}"), "busybox").map_err(|error| error.to_string())?;
     }
-    let layer = layer.into_inner().map_err(|why| why.to_string())?;
+    let layer = layer.into_inner().map_err(|error| error.to_string())?;
     let digest = |bytes: &[u8]| node::image::digest_of(bytes);
     let config = json!({"architecture": node::image::architecture(), "os": "linux", "config": {"Env": ["PATH=/bin"], "Cmd": command},
         "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]}})
@@ -181,7 +182,7 @@ fn busybox_that(path: &Path, name: &str, command: &[&str]) -> Result<(), String>
         "digest": digest(manifest.as_bytes()), "size": manifest.len(), "platform": {"os": "linux", "architecture": node::image::architecture()},
         "annotations": {"io.containerd.image.name": name}}]})
     .to_string();
-    let mut out = tar::Builder::new(std::fs::File::create(path).map_err(|why| why.to_string())?);
+    let mut out = tar::Builder::new(std::fs::File::create(path).map_err(|error| error.to_string())?);
     let blob = |bytes: &[u8]| format!("blobs/sha256/{}", &digest(bytes)["sha256:".len()..]);
     let parts: [(String, &[u8]); 5] = [
         ("oci-layout".into(), br#"{"imageLayoutVersion":"1.0.0"}"#),
@@ -194,7 +195,7 @@ fn busybox_that(path: &Path, name: &str, command: &[&str]) -> Result<(), String>
         let mut header = tar::Header::new_gnu();
         header.set_size(bytes.len() as u64);
         header.set_mode(0o644);
-        out.append_data(&mut header, name, bytes).map_err(|why| why.to_string())?;
+        out.append_data(&mut header, name, bytes).map_err(|error| error.to_string())?;
     }
-    out.finish().map_err(|why| why.to_string())
+    out.finish().map_err(|error| error.to_string())
 }

@@ -1,9 +1,9 @@
-//! The administrator's kubeconfig in a member's directory. The file stays as long as its certificate is good, and is renewed in time: each
-//! new certificate is one more that somebody may have copied.
+//! Writes and renews the administrator's kubeconfig in a member's directory. A valid file is kept, because each new
+//! certificate is one more credential that could leak.
 use crate::directory::Directory;
 use crate::error::ControlError;
 use crate::kubeconfig::{certificate, kubeconfig};
-use crate::limits::{ADMINISTRATORS_MAX, ENTER_PAUSE, KUBECONFIG_LEFT_MIN, KUBECONFIG_POLL};
+use crate::limits::{ADMINISTRATORS_MAX, KUBECONFIG_LEFT_MIN, KUBECONFIG_POLL, SETUP_RETRY_PAUSE};
 use crate::stop::Stop;
 use api::revision::Millis;
 use api::user::ADMINISTRATORS;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const USER: &str = "kubernetes-admin";
 
-pub(crate) struct Administrator {
+pub(crate) struct AdminKubeconfig {
     directory: Directory,
     authority: Arc<Authority>,
     cluster: Arc<str>,
@@ -24,8 +24,8 @@ pub(crate) struct Administrator {
     server: String,
 }
 
-impl Administrator {
-    /// `address`: where the API is served in fact.
+impl AdminKubeconfig {
+    /// `address` is the address to which the API server is bound.
     pub(crate) fn new(
         directory: &Directory,
         authority: &Arc<Authority>,
@@ -34,7 +34,7 @@ impl Administrator {
         address: SocketAddr,
     ) -> Self {
         let server = match info.api.rsplit_once(':') {
-            // Port 0 was asked for, or all addresses: say where it is in fact.
+            // Replace port 0 and wildcard addresses with values that a client can use.
             Some((host, "0")) => format!("https://{host}:{}", address.port()),
             Some((host, port)) if host == "0.0.0.0" || host == "[::]" => format!("https://127.0.0.1:{port}"),
             _ => format!("https://{}", info.api),
@@ -46,8 +46,8 @@ impl Administrator {
         kubeconfig(&self.cluster, &self.server, USER, identity)
     }
 
-    /// Whether the file is there and good for a while.
-    fn good(&self, now: Millis) -> Result<bool, ControlError> {
+    /// Whether the file exists, matches this member and does not expire soon.
+    fn is_valid(&self, now: Millis) -> Result<bool, ControlError> {
         let Some(old) = self.directory.kubeconfig()? else { return Ok(false) };
         let Some((certificate_pem, key_pem)) = certificate(&old) else { return Ok(false) };
         let left = expires(&certificate_pem).map_or(0, |end| end.0.saturating_sub(now.0));
@@ -56,30 +56,31 @@ impl Administrator {
         Ok(same && u128::from(left) > KUBECONFIG_LEFT_MIN.as_millis())
     }
 
-    /// Writes the file if it is not good.
-    fn keep(&self, now: Millis) -> Result<(), ControlError> {
-        if self.good(now)? {
+    /// Writes the file unless it is still valid.
+    fn ensure(&self, now: Millis) -> Result<(), ControlError> {
+        if self.is_valid(now)? {
             return Ok(());
         }
         let holder = CertificateSubject::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] };
-        self.directory.keep_kubeconfig(&self.text(&self.authority.issue(&holder, now)?))
+        self.directory.save_kubeconfig(&self.text(&self.authority.issue(&holder, now)?))
     }
 
-    /// Writes the file at a start, once it opens something: the cluster must know its administrators. A member without a leader does not
-    /// wait for ever.
+    /// Writes the file at startup. First waits, with a timeout, for the administrators' role binding, without which the
+    /// file grants no access.
     pub(crate) async fn begin(&self, member: &Member, now: Millis) -> Result<(), ControlError> {
         let began = rt::now();
-        while !self.good(now)? && !has_administrators(&member.view()) && rt::now().since(began) < ADMINISTRATORS_MAX {
-            rt::sleep(ENTER_PAUSE / 10).await;
+        while !self.is_valid(now)? && !has_administrators(&member.view()) && rt::now().since(began) < ADMINISTRATORS_MAX
+        {
+            rt::sleep(SETUP_RETRY_PAUSE / 10).await;
         }
-        self.keep(now)
+        self.ensure(now)
     }
 
-    /// Renews the file in time, until `stop`.
+    /// Renews the file before it expires, until `stop`.
     pub(crate) async fn run(self, stop: Stop) {
         while !stop.stopping() {
-            if let Err(why) = self.keep(Millis(rt::wall())) {
-                tracing::warn!(%why, "the administrator's kubeconfig could not be renewed; it is tried again");
+            if let Err(error) = self.ensure(Millis(rt::wall())) {
+                tracing::warn!(%error, "cannot renew admin.kubeconfig, will retry");
             }
             stop.unless(rt::sleep(KUBECONFIG_POLL)).await;
         }
@@ -98,8 +99,8 @@ mod tests {
         let info = |api: &str| MemberInfo { id: 1, name: "m1".into(), link: String::new(), api: api.into() };
         let address = "10.0.0.1:6443".parse().expect("an address");
         let keep = |api: &str, days: u64| {
-            let own = Administrator::new(&directory, &authority, &"c1".into(), &info(api), address);
-            own.keep(Millis(now.0 + days * 86_400_000)).expect("writes");
+            let own = AdminKubeconfig::new(&directory, &authority, &"c1".into(), &info(api), address);
+            own.ensure(Millis(now.0 + days * 86_400_000)).expect("writes");
             directory.kubeconfig().expect("reads").expect("a file")
         };
         let first = keep("10.0.0.1:6443", 0);
@@ -112,10 +113,10 @@ mod tests {
         let (certificate, _) = certificate(&moved).expect("a certificate");
         let user = apiserver::authentication::x509::user(&pem(&certificate)).expect("a user");
         assert!(user.in_group(ADMINISTRATORS) && !user.in_group("system:masters"));
-        // A file of an earlier version, which holds for years, stays too.
+        // A file from an earlier version, valid for years, is kept too.
         let mut old = authority.issue(&CertificateSubject::Member { name: "m1".into() }, now).expect("issues");
         old.authority_pem = authority.certificate_pem().into();
-        directory.keep_kubeconfig(&kubeconfig("c1", "https://10.0.0.1:6443", USER, &old)).expect("writes");
+        directory.save_kubeconfig(&kubeconfig("c1", "https://10.0.0.1:6443", USER, &old)).expect("writes");
         assert_eq!(certificate_of(&keep("10.0.0.1:6443", 800)), old.certificate_pem);
     }
 

@@ -1,11 +1,11 @@
-//! A containerd of the test's own: root, state, socket and pod network apart from the machine's. Needs root, and Debian's packages
-//! `containerd` and `containernetworking-plugins`, or what they hold.
+//! A private containerd with its own root, state, socket and pod network. Needs root, and the programs of Debian's
+//! packages `containerd` and `containernetworking-plugins`.
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// The container that holds a pod's namespaces: there is no registry to fetch the usual one from.
-const PAUSE: &str = "localhost/pause:exam";
+/// A local pause image, because tests have no registry.
+const PAUSE: &str = "localhost/pause:test";
 
 pub(crate) struct Containerd {
     dir: PathBuf,
@@ -14,7 +14,7 @@ pub(crate) struct Containerd {
 }
 
 impl Containerd {
-    /// `network`: with one of its own for pods; otherwise it has to be told.
+    /// With `network` it gets a CNI configuration; otherwise the test must write one.
     pub(crate) async fn start(dir: &Path, network: bool) -> Result<Self, String> {
         if !nix::unistd::geteuid().is_root() {
             return Err("needs root".into());
@@ -26,13 +26,13 @@ impl Containerd {
         }
         let plugins = ["/usr/lib/cni", "/opt/cni/bin"].into_iter().find(|dir| Path::new(dir).join("bridge").exists());
         let plugins = plugins.ok_or("needs the CNI plugins")?;
-        let (bridge, words) = (format!("rc{}", std::process::id()), |why: std::io::Error| why.to_string());
+        let (bridge, words) = (format!("rc{}", std::process::id()), |error: std::io::Error| error.to_string());
         std::fs::create_dir_all(dir.join("cni")).map_err(words)?;
         if network {
-            let network = serde_json::json!({"cniVersion": "0.4.0", "name": "exam", "plugins": [{
+            let network = serde_json::json!({"cniVersion": "0.4.0", "name": "test", "plugins": [{
                 "type": "bridge", "bridge": bridge, "isGateway": true,
                 "ipam": {"type": "host-local", "dataDir": dir.join("ipam"), "ranges": [[{"subnet": "10.244.201.0/24"}]]}}]});
-            std::fs::write(dir.join("cni/10-exam.conflist"), network.to_string()).map_err(words)?;
+            std::fs::write(dir.join("cni/10-test.conflist"), network.to_string()).map_err(words)?;
         }
         std::fs::write(dir.join("config.toml"), config(dir, plugins)).map_err(words)?;
         let log = std::fs::File::create(dir.join("containerd.log")).map_err(words)?;
@@ -50,7 +50,7 @@ impl Containerd {
             [("busybox", super::IMAGE, &["/bin/sh"][..]), ("pause", PAUSE, &["/bin/busybox", "sleep", "1000000"])]
         {
             let archive = dir.join(file).with_extension("tar");
-            super::busybox_that(&archive, name, command)?;
+            super::busybox_with_command(&archive, name, command)?;
             containerd.ctr(&["images", "import", &archive.display().to_string()])?;
         }
         Ok(containerd)
@@ -63,41 +63,41 @@ impl Containerd {
     /// The process that holds the namespaces of a sandbox.
     #[allow(dead_code, reason = "each test file uses its part")]
     pub(crate) fn process(&self, sandbox: &str) -> Option<u32> {
-        let said =
+        let output =
             Command::new("ctr").arg("-a").arg(self.socket()).args(["-n", "k8s.io", "tasks", "ls"]).output().ok()?;
-        let said = String::from_utf8_lossy(&said.stdout).into_owned();
-        let words = said.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let output = String::from_utf8_lossy(&output.stdout).into_owned();
+        let words = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         words.into_iter().find(|words| words.first() == Some(&sandbox))?.get(1)?.parse().ok()
     }
 
     async fn wait(&self) -> Result<(), String> {
-        let mut why = String::new();
+        let mut error = String::new();
         for _ in 0..100 {
             match self.ctr(&["version"]) {
                 Ok(()) => return Ok(()),
-                Err(words) => why = words,
+                Err(words) => error = words,
             }
             rt::sleep(Duration::from_millis(100)).await;
         }
-        Err(format!("containerd does not start: {why}"))
+        Err(format!("containerd does not start: {error}"))
     }
 
     fn ctr(&self, args: &[&str]) -> Result<(), String> {
-        let said = Command::new("ctr").arg("-a").arg(self.socket()).args(["-n", "k8s.io"]).args(args).output();
-        let said = said.map_err(|why| why.to_string())?;
-        match said.status.success() {
+        let output = Command::new("ctr").arg("-a").arg(self.socket()).args(["-n", "k8s.io"]).args(args).output();
+        let output = output.map_err(|error| error.to_string())?;
+        match output.status.success() {
             true => Ok(()),
-            false => Err(String::from_utf8_lossy(&said.stderr).into_owned()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
         }
     }
 }
 
 impl Drop for Containerd {
     fn drop(&mut self) {
-        // What a failed test left lives in shims beside containerd: it is ended first, for afterwards nobody could.
+        // Kill the tasks of a failed test first: their shims would outlive containerd.
         let tasks =
             Command::new("ctr").arg("-a").arg(self.socket()).args(["-n", "k8s.io", "tasks", "ls", "-q"]).output();
-        for task in String::from_utf8_lossy(&tasks.map(|said| said.stdout).unwrap_or_default()).lines() {
+        for task in String::from_utf8_lossy(&tasks.map(|output| output.stdout).unwrap_or_default()).lines() {
             let _ = self.ctr(&["tasks", "rm", "-f", task]);
         }
         let _ = self.child.kill();
@@ -106,7 +106,7 @@ impl Drop for Containerd {
     }
 }
 
-/// `restrict_oom_score_adj`: without the capability to lower it, no sandbox starts otherwise.
+/// Sets `restrict_oom_score_adj`, without which sandboxes need the capability to lower the OOM score.
 fn config(dir: &Path, plugins: &str) -> String {
     let dir = dir.display();
     format!(

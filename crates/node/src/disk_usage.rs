@@ -1,10 +1,10 @@
-//! The bytes that a directory takes on its disk.
+//! Measures the disk usage of a directory.
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// The blocks of everything at and below `path` on the same file system; a file with several links counts once. What goes while it is
-/// looked at, or cannot be read, counts nothing.
+/// The allocated bytes at and under `path` on the same file system. Hard links count once; files that vanish or cannot
+/// be read are skipped.
 #[must_use]
 pub(crate) fn bytes(path: &Path) -> u64 {
     let Ok(meta) = std::fs::symlink_metadata(path) else { return 0 };
@@ -12,7 +12,7 @@ pub(crate) fn bytes(path: &Path) -> u64 {
     let mut open = if meta.is_dir() { vec![path.to_owned()] } else { Vec::new() };
     while let Some(dir) = open.pop() {
         for entry in std::fs::read_dir(&dir).into_iter().flatten().flatten() {
-            // Of the entry itself: links are not followed.
+            // This does not follow symlinks.
             let Ok(found) = entry.metadata() else { continue };
             if found.dev() != meta.dev() || found.nlink() > 1 && !found.is_dir() && !linked.insert(found.ino()) {
                 continue;

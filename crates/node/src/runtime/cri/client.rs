@@ -1,4 +1,4 @@
-//! One call to a CRI runtime over its unix socket: bytes there and back, time limits, and its errors in our words.
+//! The gRPC client for a CRI socket: unary calls, timeouts and error conversion.
 use super::super::RuntimeError;
 use crate::limits::{CRI_MESSAGE_MAX, CRI_WAIT};
 use std::path::Path;
@@ -9,19 +9,19 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
-pub(super) struct Wire {
+pub(super) struct CriClient {
     channel: Channel,
 }
 
-impl Wire {
-    /// The channel to a socket; it connects, and connects again, when it is used.
+impl CriClient {
+    /// Creates a channel that connects and reconnects lazily.
     pub(super) fn open(socket: &Path) -> Result<Self, RuntimeError> {
         let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()))
-            .map_err(|why| RuntimeError::Failed(format!("{} is no socket: {why}", socket.display())))?;
+            .map_err(|error| RuntimeError::Failed(format!("invalid CRI socket path {}: {error}", socket.display())))?;
         Ok(Self { channel: endpoint.connect_lazy() })
     }
 
-    /// Calls a method by its whole path.
+    /// Calls a method by its full gRPC path.
     pub(super) async fn call<M, R>(&self, method: &'static str, message: M) -> Result<R, RuntimeError>
     where
         M: prost::Message + Default + 'static,
@@ -37,21 +37,21 @@ impl Wire {
     {
         let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(CRI_MESSAGE_MAX);
         let call = async {
-            grpc.ready()
-                .await
-                .map_err(|why| Status::unavailable(format!("the runtime does not answer: {}", words(&why))))?;
+            grpc.ready().await.map_err(|error| {
+                Status::unavailable(format!("cannot connect to the container runtime: {}", error_chain(&error)))
+            })?;
             grpc.unary(Request::new(message), PathAndQuery::from_static(method), ProstCodec::<M, R>::default()).await
         };
         let name = method.rsplit('/').next().unwrap_or(method);
         match rt::timeout(Duration::from_millis(wait), call).await {
-            None => Err(RuntimeError::Failed(format!("{name}: no answer in {wait} ms"))),
-            Some(Err(status)) => Err(error(name, &status)),
+            None => Err(RuntimeError::Failed(format!("{name}: timed out after {wait} ms"))),
+            Some(Err(status)) => Err(to_runtime_error(name, &status)),
             Some(Ok(response)) => Ok(response.into_inner()),
         }
     }
 }
 
-fn error(name: &str, status: &Status) -> RuntimeError {
+fn to_runtime_error(name: &str, status: &Status) -> RuntimeError {
     let text = format!("{name}: {}", status.message());
     match status.code() {
         Code::NotFound => RuntimeError::NotFound(text),
@@ -62,9 +62,9 @@ fn error(name: &str, status: &Status) -> RuntimeError {
 }
 
 /// The error with its causes.
-fn words(why: &dyn std::error::Error) -> String {
-    let mut text = why.to_string();
-    let mut cause = why.source();
+fn error_chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
     while let Some(inner) = cause {
         text = format!("{text}: {inner}");
         cause = inner.source();

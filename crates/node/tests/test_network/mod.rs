@@ -1,16 +1,16 @@
-//! A node, its pods and a stranger, each a network namespace on a thread of its own, so that all of it falls with the test.
-//! Nothing here touches the machine's own network.
-pub(crate) mod place;
+//! A test network: a node, its pods and an external host, each in a network namespace that ends with the test. The
+//! machine's own network is not changed.
+pub(crate) mod netns;
 
+#[allow(unused_imports, reason = "each test file uses its part")]
+pub(crate) use netns::has;
+use netns::{NetworkNamespace, is_supported, must};
 use node::network::PodNetwork;
-use node::network::address::Range;
+use node::network::address::Cidr;
 use node::network::bridge::Bridge;
 use node::runtime::SandboxSpec;
-use node::service::Services as _;
+use node::service::ServiceProxy as _;
 use node::service::nftables::Nftables;
-#[allow(unused_imports, reason = "each test file uses its part")]
-pub(crate) use place::has;
-use place::{Place, able, must};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,11 +22,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 pub(crate) const NODE: &str = "192.0.2.1";
-pub(crate) const STRANGER: &str = "192.0.2.2";
+pub(crate) const EXTERNAL: &str = "192.0.2.2";
 const RANGE: &str = "10.244.201.0/24";
 const PATIENCE: Duration = Duration::from_millis(1500);
 
-/// Who answered, and whom they saw asking.
+/// The server's name and the client address that it saw.
 pub(crate) type Answer = Result<(String, String), String>;
 
 /// A thread that inherits the namespace of the one that starts it.
@@ -35,25 +35,25 @@ pub(crate) fn thread(body: impl FnOnce() + Send + 'static) {
     std::thread::spawn(body);
 }
 
-pub(crate) struct Lab {
+pub(crate) struct TestNetwork {
     dir: tempfile::TempDir,
     network: Bridge,
     services: Nftables,
-    node: Place,
-    outside: Place,
-    pods: Vec<(Place, String)>,
+    node: NetworkNamespace,
+    outside: NetworkNamespace,
+    pods: Vec<(NetworkNamespace, String)>,
 }
 
-impl Lab {
-    /// `None`, and a word why, where this machine cannot have one.
+impl TestNetwork {
+    /// Prints the reason and returns `None` if this machine cannot run the test network.
     pub(crate) fn open(pods: u8) -> Option<Self> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
-        if !able() {
+        if !is_supported() {
             return None;
         }
         let number = format!("{}x{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let dir = tempfile::tempdir().expect("a directory");
-        let (node, outside) = (Place::new(), Place::new());
+        let (node, outside) = (NetworkNamespace::new(), NetworkNamespace::new());
         node.run(|| {
             must("ip link set lo up");
             must(&format!("ip link add out type veth peer name eth0 netns {}", outside.path()));
@@ -62,34 +62,34 @@ impl Lab {
         });
         outside.run(|| {
             must("ip link set lo up");
-            must(&format!("ip address add {STRANGER}/24 dev eth0"));
+            must(&format!("ip address add {EXTERNAL}/24 dev eth0"));
             must("ip link set eth0 up");
-            // Addresses that the cluster has beside the node's own are found at the node.
+            // Route the cluster's external addresses to the node.
             must(&format!("ip route add 192.0.2.64/26 via {NODE}"));
         });
-        node.run(|| must(&format!("ip route add default via {STRANGER}")));
-        let network = Bridge::new(dir.path(), &format!("exam{number}"), "exam");
-        network.set_range(RANGE).expect("a range");
-        let services = Nftables::new("exam", "here");
-        services.set_pod_ranges(&[Range::parse(RANGE).expect("a range")]);
-        let mut lab = Self { dir, network, services, node, outside, pods: Vec::new() };
-        lab.show_bridge("1");
+        node.run(|| must(&format!("ip route add default via {EXTERNAL}")));
+        let network = Bridge::new(dir.path(), &format!("test{number}"), "test");
+        network.set_pod_cidr(RANGE).expect("a range");
+        let services = Nftables::new("test", "here");
+        services.set_pod_ranges(&[Cidr::parse(RANGE).expect("a range")]);
+        let mut net = Self { dir, network, services, node, outside, pods: Vec::new() };
+        net.show_bridge("1");
         for _ in 0..pods {
-            lab.start(&SandboxSpec::default());
+            net.start(&SandboxSpec::default());
         }
-        Some(lab)
+        Some(net)
     }
 
-    /// One more pod, `pod-N`.
+    /// Adds the pod `pod-N`.
     pub(crate) fn start(&mut self, spec: &SandboxSpec) {
         let (network, index) = (&self.network, self.pods.len());
         let attached = self.node.run(|| wait(network.attach(&format!("pod-{index}"), spec))).expect("a pod's network");
-        let place = Place::of(File::open(attached.netns).expect("the pod's namespace"));
-        place.run(move || listen(&format!("pod-{index}")));
-        self.pods.push((place, attached.ips[0].clone()));
+        let namespace = NetworkNamespace::of(File::open(attached.netns).expect("the pod's namespace"));
+        namespace.run(move || listen(&format!("pod-{index}")));
+        self.pods.push((namespace, attached.ips[0].clone()));
     }
 
-    /// Takes the pod's network away.
+    /// Detaches the pod from the network.
     pub(crate) fn stop(&self, index: usize) {
         self.node.run(|| wait(self.network.detach(&format!("pod-{index}"))));
     }
@@ -114,7 +114,7 @@ impl Lab {
         self.node.run(|| wait(self.services.apply(services, slices))).expect("applies");
     }
 
-    /// As an agent does every half minute.
+    /// Restores deleted rules, as the agent does periodically.
     pub(crate) fn restore(&self) {
         self.node.run(|| wait(self.services.restore())).expect("the rules of services");
         self.node.run(|| wait(self.network.restore())).expect("the rules of pods");
@@ -134,7 +134,8 @@ impl Lab {
         self.show_bridge("0");
     }
 
-    /// A switch of this namespace alone. A kernel without br_netfilter has none, and then it is hidden.
+    /// Sets the sysctl in this namespace. Without br_netfilter it does not exist, and bridged traffic bypasses
+    /// netfilter.
     fn show_bridge(&self, value: &str) {
         let path = Path::new("/proc/sys/net/bridge/bridge-nf-call-iptables");
         self.node.run(|| {
@@ -145,7 +146,7 @@ impl Lab {
     }
 }
 
-impl Drop for Lab {
+impl Drop for TestNetwork {
     fn drop(&mut self) {
         let network = &self.network;
         self.node.run(|| wait(network.purge()));
@@ -157,7 +158,7 @@ pub(crate) fn wait<F: Future>(future: F) -> F::Output {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(future)
 }
 
-/// Says who it is and whom it sees, over TCP at 8080 and UDP at 5353, as long as the process lives.
+/// Replies with its name and the client's address on TCP port 8080 and UDP port 5353, until the process exits.
 pub(crate) fn listen(name: &str) {
     let tcp = TcpListener::bind("0.0.0.0:8080").expect("a port");
     let udp = UdpSocket::bind("0.0.0.0:5353").expect("a port");
@@ -179,12 +180,12 @@ fn answer(text: &str) -> Answer {
     text.split_once(' ').map(|(name, peer)| (name.to_owned(), peer.to_owned())).ok_or_else(|| format!("said: {text}"))
 }
 
-fn words(why: &std::io::Error) -> String {
-    match why.kind() {
-        // Said to a program of the machine that refuses its own datagram.
+fn words(error: &std::io::Error) -> String {
+    match error.kind() {
+        // A local process gets EPERM when the host rejects its datagram.
         ErrorKind::ConnectionRefused | ErrorKind::PermissionDenied => "refused".into(),
         ErrorKind::TimedOut | ErrorKind::WouldBlock => "silence".into(),
-        _ => why.to_string(),
+        _ => error.to_string(),
     }
 }
 
@@ -195,7 +196,7 @@ pub(crate) fn ask_tcp(ip: &str, port: u16) -> Answer {
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.read_to_string(&mut text)
     });
-    asked.map_err(|why| words(&why)).and_then(|_| answer(&text))
+    asked.map_err(|error| words(&error)).and_then(|_| answer(&text))
 }
 
 pub(crate) fn ask_udp(ip: &str, port: u16) -> Answer {
@@ -209,14 +210,14 @@ pub(crate) fn udp(ip: &str, port: u16) -> UdpSocket {
     socket
 }
 
-/// Asks from a socket that may have asked before.
+/// Sends a request on an existing socket.
 pub(crate) fn again(socket: &UdpSocket) -> Answer {
     let mut buffer = [0; 64];
     let asked = socket.send(b"who").and_then(|_| socket.recv(&mut buffer));
-    asked.map_err(|why| words(&why)).and_then(|length| answer(&String::from_utf8_lossy(&buffer[..length])))
+    asked.map_err(|error| words(&error)).and_then(|length| answer(&String::from_utf8_lossy(&buffer[..length])))
 }
 
-/// How often each answer came. All of them must come.
+/// Counts each distinct result. All requests must succeed.
 pub(crate) fn count<T: Ord, E: std::fmt::Debug>(times: usize, ask: impl Fn() -> Result<T, E>) -> BTreeMap<T, usize> {
     let mut found = BTreeMap::new();
     for _ in 0..times {
@@ -225,7 +226,7 @@ pub(crate) fn count<T: Ord, E: std::fmt::Debug>(times: usize, ask: impl Fn() -> 
     found
 }
 
-/// How often each one answered.
+/// Counts the replies of each server.
 pub(crate) fn answers(times: usize, ask: impl Fn() -> Answer) -> BTreeMap<String, usize> {
     count(times, || ask().map(|answer| answer.0))
 }

@@ -1,8 +1,7 @@
-//! The machine's table of routes, read and changed over rtnetlink: the networks that it has, the routes that one agent wrote, and the address
-//! by which its node is one among its pods. It decides nothing.
-use super::address::Range;
-use super::links::{open, words};
-use super::plan::Network;
+//! Reads and changes the host's routing table and the node's pod gateway address with rtnetlink.
+use super::address::Cidr;
+use super::links::{context, open};
+use super::plan::HostNetwork;
 use futures::TryStreamExt as _;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::LinkAttribute;
@@ -13,27 +12,27 @@ use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Who wrote a route, in the kernel's words: no other program uses this number.
+/// The routing protocol number that marks Rutter's routes.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(114);
 
-/// What the names of tunnels begin with.
+/// The name prefix of VXLAN devices.
 pub(super) const TUNNEL: &str = "ruv";
 
-/// One route to pods.
+/// A route to a pod CIDR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Way {
-    pub(super) range: Range,
+pub(super) struct PodRoute {
+    pub(super) range: Cidr,
     pub(super) via: Ipv4Addr,
-    /// The tunnel, if it goes through one.
+    /// The tunnel's link index, if the route uses it.
     pub(super) device: Option<u32>,
-    /// From where the machine's own programs send.
+    /// The preferred source address for local processes.
     pub(super) source: Ipv4Addr,
 }
 
-/// What stands in the main table.
-pub(super) struct Table {
+/// A snapshot of the main routing table, the links and their addresses.
+pub(super) struct RoutingTable {
     handle: Handle,
-    lines: Vec<Line>,
+    entries: Vec<RouteEntry>,
     links: BTreeMap<u32, Link>,
     addresses: Vec<AddressMessage>,
 }
@@ -44,8 +43,8 @@ struct Link {
     mtu: u32,
 }
 
-struct Line {
-    range: Range,
+struct RouteEntry {
+    range: Cidr,
     via: Option<Ipv4Addr>,
     device: u32,
     source: Option<Ipv4Addr>,
@@ -53,7 +52,7 @@ struct Line {
     message: RouteMessage,
 }
 
-impl Line {
+impl RouteEntry {
     fn read(message: RouteMessage) -> Option<Self> {
         let header = &message.header;
         if header.table != RouteHeader::RT_TABLE_MAIN || header.kind != RouteType::Unicast {
@@ -70,24 +69,25 @@ impl Line {
                 _ => {}
             }
         }
-        let range = Range::around(to, header.destination_prefix_length);
+        let range = Cidr::around(to, header.destination_prefix_length);
         Some(Self { range, via, device, source, priority, message })
     }
 
-    fn is(&self, way: &Way) -> bool {
-        (self.range, self.via, self.source) == (way.range, Some(way.via), Some(way.source))
-            && way.device.is_none_or(|device| device == self.device)
+    fn matches(&self, pod_route: &PodRoute) -> bool {
+        (self.range, self.via, self.source) == (pod_route.range, Some(pod_route.via), Some(pod_route.source))
+            && pod_route.device.is_none_or(|device| device == self.device)
     }
 }
 
-impl Table {
+impl RoutingTable {
     pub(super) async fn read() -> Result<Self, String> {
         let handle = open()?;
-        let doing = words("reading the machine's routes");
+        let failed = context("cannot read the routing table");
         let all = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
-        let lines = all.try_collect::<Vec<_>>().await.map_err(&doing)?.into_iter().filter_map(Line::read).collect();
+        let entries =
+            all.try_collect::<Vec<_>>().await.map_err(&failed)?.into_iter().filter_map(RouteEntry::read).collect();
         let mut links = BTreeMap::new();
-        for link in handle.link().get().execute().try_collect::<Vec<_>>().await.map_err(&doing)? {
+        for link in handle.link().get().execute().try_collect::<Vec<_>>().await.map_err(&failed)? {
             let mut read = Link::default();
             for attribute in link.attributes {
                 match attribute {
@@ -98,36 +98,42 @@ impl Table {
             }
             links.insert(link.header.index, read);
         }
-        let addresses = handle.address().get().execute().try_collect().await.map_err(&doing)?;
-        Ok(Self { handle, lines, links, addresses })
+        let addresses = handle.address().get().execute().try_collect().await.map_err(&failed)?;
+        Ok(Self { handle, entries, links, addresses })
     }
 
-    /// The networks of the machine that are not written by us; the way to everywhere is none.
-    pub(super) fn networks(&self) -> Vec<Network> {
+    /// The host's networks, without Rutter's routes and the default route.
+    pub(super) fn networks(&self) -> Vec<HostNetwork> {
         let foreign =
-            self.lines.iter().filter(|line| line.message.header.protocol != PROTOCOL && line.range.length > 0);
-        let network = |line: &Line| Network {
-            range: line.range,
-            link: self.links.get(&line.device).map(|link| link.name.clone()).unwrap_or_default(),
-            connected: line.via.is_none(),
+            self.entries.iter().filter(|entry| entry.message.header.protocol != PROTOCOL && entry.range.length > 0);
+        let network = |entry: &RouteEntry| HostNetwork {
+            range: entry.range,
+            link: self.links.get(&entry.device).map(|link| link.name.clone()).unwrap_or_default(),
+            connected: entry.via.is_none(),
         };
         foreign.map(network).collect()
     }
 
-    /// The largest packet that the link with this address takes.
+    /// The MTU of the link with this address.
     pub(super) fn mtu(&self, ip: Ipv4Addr) -> Option<u32> {
         let one = self.addresses.iter().find(|one| local(one) == Some(ip))?;
         self.links.get(&one.header.index).map(|link| link.mtu)
     }
 
-    /// Makes exactly these the routes that `agent` has.
-    pub(super) async fn write(&self, agent: u32, ways: &BTreeSet<Way>) -> Result<(), String> {
-        let ours = |line: &&Line| line.message.header.protocol == PROTOCOL && line.priority == agent;
-        // A way without a device goes by the machine's own links: one through a former tunnel is written anew.
-        let tunnel = |line: &Line| self.links.get(&line.device).is_some_and(|link| link.name.starts_with(TUNNEL));
-        let stands = |way: &Way, line: &Line| line.is(way) && (way.device.is_some() || !tunnel(line));
-        for way in ways.iter().filter(|way| !self.lines.iter().filter(ours).any(|line| stands(way, line))) {
-            let Way { range, via, device, source } = *way;
+    /// Replaces the routes of `agent`.
+    pub(super) async fn write(&self, agent: u32, routes: &BTreeSet<PodRoute>) -> Result<(), String> {
+        let ours = |entry: &&RouteEntry| entry.message.header.protocol == PROTOCOL && entry.priority == agent;
+        // A direct route replaces an old route through a tunnel.
+        let tunnel =
+            |entry: &RouteEntry| self.links.get(&entry.device).is_some_and(|link| link.name.starts_with(TUNNEL));
+        let is_installed = |pod_route: &PodRoute, entry: &RouteEntry| {
+            entry.matches(pod_route) && (pod_route.device.is_some() || !tunnel(entry))
+        };
+        for pod_route in routes
+            .iter()
+            .filter(|pod_route| !self.entries.iter().filter(ours).any(|entry| is_installed(pod_route, entry)))
+        {
+            let PodRoute { range, via, device, source } = *pod_route;
             let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
                 .destination_prefix(range.network(), range.length)
                 .gateway(via)
@@ -138,20 +144,20 @@ impl Table {
                 route = route.output_interface(device).onlink();
             }
             let written = self.handle.route().add(route.build()).replace().execute().await;
-            written.map_err(|why| format!("writing the route to {range} via {via}: {why}"))?;
+            written.map_err(|error| format!("cannot write the route to {range} via {via}: {error}"))?;
         }
-        let wanted = |line: &&Line| ways.iter().any(|way| way.range == line.range);
-        for line in self.lines.iter().filter(ours).filter(|line| !wanted(line)) {
-            let gone = self.handle.route().del(line.message.clone()).execute().await;
-            gone.map_err(|why| format!("removing the route to {}: {why}", line.range))?;
+        let wanted = |entry: &&RouteEntry| routes.iter().any(|pod_route| pod_route.range == entry.range);
+        for entry in self.entries.iter().filter(ours).filter(|entry| !wanted(entry)) {
+            let deleted = self.handle.route().del(entry.message.clone()).execute().await;
+            deleted.map_err(|error| format!("cannot remove the route to {}: {error}", entry.range))?;
         }
         Ok(())
     }
 
-    /// The machines to which other agents than `agent` have routes over the device.
-    pub(super) fn others(&self, agent: u32, device: u32) -> BTreeSet<Ipv4Addr> {
-        let others = self.lines.iter().filter(|line| line.device == device && line.priority != agent);
-        others.filter_map(|line| line.via).collect()
+    /// The gateways of other agents' routes through the device.
+    pub(super) fn gateways_of_others(&self, agent: u32, device: u32) -> BTreeSet<Ipv4Addr> {
+        let others = self.entries.iter().filter(|entry| entry.device == device && entry.priority != agent);
+        others.filter_map(|entry| entry.via).collect()
     }
 
     pub(super) fn device(&self, name: &str) -> Option<u32> {
@@ -163,25 +169,26 @@ impl Table {
         self.addresses.iter().any(|one| has_label(one, label))
     }
 
-    /// Gives the machine the node's address among its pods; another of this label goes. `bridge` keeps no address of a former range either.
+    /// Assigns the pod gateway address to `lo` under `label`, replacing the previous one. Also removes addresses of an
+    /// old pod CIDR from `bridge`.
     pub(super) async fn address(&self, label: &str, ip: Option<Ipv4Addr>, bridge: Option<&str>) -> Result<(), String> {
-        let Some(lo) = self.device("lo") else { return Err("this machine has no loopback link".into()) };
+        let Some(lo) = self.device("lo") else { return Err("this host has no loopback interface".into()) };
         let bridge = bridge.and_then(|name| self.device(name));
-        let mut there = false;
+        let mut exists = false;
         for one in &self.addresses {
             let ours = one.header.index == lo && has_label(one, label);
             let former = Some(one.header.index) == bridge && local(one).is_some() && ip.is_some();
             if ours && local(one) == ip {
-                there = true;
+                exists = true;
             } else if (ours || former) && local(one) != ip {
-                let gone = self.handle.address().del(one.clone()).execute().await;
-                gone.map_err(words("removing a former address of this node"))?;
+                let deleted = self.handle.address().del(one.clone()).execute().await;
+                deleted.map_err(context("cannot remove an old pod gateway address"))?;
             }
         }
-        let Some(ip) = ip.filter(|_| !there) else { return Ok(()) };
+        let Some(ip) = ip.filter(|_| !exists) else { return Ok(()) };
         let mut request = self.handle.address().add(lo, IpAddr::V4(ip), 32).replace();
         request.message_mut().attributes.push(AddressAttribute::Label(label.to_owned()));
-        request.execute().await.map_err(words("giving this node its address among its pods"))
+        request.execute().await.map_err(context("cannot assign the pod gateway address"))
     }
 }
 

@@ -8,44 +8,44 @@ use libcontainer::workload::default::DefaultExecutor;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorValidationError};
 use serde_json::Value;
 
-/// What the kernel asks for before it takes a filter from a process that may still gain privileges, and before that process gives
-/// capabilities up for good.
-const TO_FILTER: [&str; 2] = ["CAP_SYS_ADMIN", "CAP_SETPCAP"];
+/// Capabilities needed to load a filter without `no_new_privs`, and to reduce the bounding set afterwards.
+const SETUP_CAPABILITIES: [&str; 2] = ["CAP_SYS_ADMIN", "CAP_SETPCAP"];
 
 #[derive(Clone)]
-pub(super) struct Filtered {
+pub(super) struct SeccompExecutor {
     filter: LinuxSeccomp,
     capabilities: LinuxCapabilities,
 }
 
-impl Filtered {
-    /// `filter` is the container's, null if it has none. `process` is given what it needs until the filter holds.
+impl SeccompExecutor {
+    /// Returns `None` if `filter` is null. Adds to `process` the capabilities that it needs until the filter is loaded.
     ///
     /// # Errors
-    /// In words, if the bundle is damaged.
+    /// If the bundle is corrupt.
     pub(super) fn of(filter: &Value, process: &mut Value) -> Result<Option<Self>, String> {
         if filter.is_null() {
             return Ok(None);
         }
-        let damaged = |why: serde_json::Error| format!("reading the container's seccomp filter: {why}");
+        let damaged = |error: serde_json::Error| format!("cannot read the container's seccomp filter: {error}");
         let filter = serde_json::from_value(filter.clone()).map_err(damaged)?;
         let capabilities = serde_json::from_value(process["capabilities"].clone()).map_err(damaged)?;
         if process["noNewPrivileges"] != true {
             for set in ["bounding", "effective", "permitted"] {
                 let Some(names) = process["capabilities"][set].as_array_mut() else { continue };
-                names.extend(TO_FILTER.map(Value::from));
+                names.extend(SETUP_CAPABILITIES.map(Value::from));
             }
         }
         Ok(Some(Self { filter, capabilities }))
     }
 }
 
-impl Executor for Filtered {
+impl Executor for SeccompExecutor {
     fn exec(&self, spec: &Spec) -> Result<(), ExecutorError> {
-        let failed = |what: &str, why: &dyn std::error::Error| ExecutorError::Other(format!("{what}: {why}"));
-        initialize_seccomp(&self.filter).map_err(|why| failed("loading the container's seccomp filter", &why))?;
+        let failed = |what: &str, error: &dyn std::error::Error| ExecutorError::Other(format!("{what}: {error}"));
+        initialize_seccomp(&self.filter)
+            .map_err(|error| failed("cannot load the container's seccomp filter", &error))?;
         drop_privileges(&self.capabilities, create_syscall().as_ref())
-            .map_err(|why| failed("giving up capabilities", &why))?;
+            .map_err(|error| failed("cannot drop capabilities", &error))?;
         DefaultExecutor {}.exec(spec)
     }
 

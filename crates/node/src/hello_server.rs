@@ -1,5 +1,5 @@
-//! The program of the built-in image: a page on port 8080 that names its pod and its node; or, with the name of a Service, it asks that one
-//! for its page. One thread a connection is not needed: it answers one after another, and is never the thing to be measured.
+//! The program of the built-in image `rutter.dev/hello`: serves a page with its pod and node name, or fetches the page
+//! of a Service. It serves one connection at a time and is not meant for benchmarks.
 use nix::sys::socket::{
     AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, SockaddrIn6, SockaddrLike, bind, setsockopt, socket,
     sockopt,
@@ -9,18 +9,18 @@ use std::net::{Ipv6Addr, SocketAddrV6, TcpListener, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::time::Duration;
 
-/// Serves until it is told to end; the port is `PORT` or 8080. `ask`: the name of another, with a port unless it is 80, whose page is printed
-/// instead.
+/// Serves on `PORT` (default 8080) until it is terminated. With an argument `HOST[:PORT]` it prints the page of that
+/// server instead.
 #[must_use]
-pub fn main(ask: Option<&str>) -> i32 {
-    if let Some(other) = ask {
+pub fn main(target: Option<&str>) -> i32 {
+    if let Some(other) = target {
         return match fetch(other) {
             Ok(page) => {
                 print!("{page}");
                 0
             }
-            Err(why) => {
-                eprintln!("{other}: {why}");
+            Err(error) => {
+                eprintln!("{other}: {error}");
                 1
             }
         };
@@ -28,14 +28,14 @@ pub fn main(ask: Option<&str>) -> i32 {
     let port: u16 = std::env::var("PORT").ok().and_then(|port| port.parse().ok()).unwrap_or(8080);
     let listener = match listen(port) {
         Ok(listener) => listener,
-        Err(why) => {
-            eprintln!("port {port}: {why}; set PORT to another one");
+        Err(error) => {
+            eprintln!("cannot listen on port {port}: {error}; set PORT to another one");
             return 1;
         }
     };
-    end_on_signal();
-    let pod = read("POD_NAME").or_else(|| read("HOSTNAME")).or_else(hostname).unwrap_or_default();
-    let node = read("NODE_NAME").unwrap_or_default();
+    exit_on_signal();
+    let pod = env_var("POD_NAME").or_else(|| env_var("HOSTNAME")).or_else(hostname).unwrap_or_default();
+    let node = env_var("NODE_NAME").unwrap_or_default();
     println!("hello from pod {pod} on node {node}, port {port}");
     for stream in listener.incoming() {
         let Ok(mut stream) = stream else { continue };
@@ -71,7 +71,7 @@ fn fetch(other: &str) -> std::io::Result<String> {
     Ok(answer.split_once("\r\n\r\n").map(|(_, page)| page.to_owned()).unwrap_or(answer))
 }
 
-/// On every address. Where pods have no network of their own, those of one Deployment share the port.
+/// Listens on all addresses. Without a pod network, the pods of a Deployment share the port.
 fn listen(port: u16) -> std::io::Result<TcpListener> {
     let any: [(AddressFamily, Box<dyn SockaddrLike>); 2] = [
         (AddressFamily::Inet6, Box::new(SockaddrIn6::from(SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, port, 0, 0)))),
@@ -81,7 +81,7 @@ fn listen(port: u16) -> std::io::Result<TcpListener> {
     for (family, address) in any {
         match listen_on(family, &*address) {
             Ok(listener) => return Ok(listener),
-            Err(why) => last = why,
+            Err(error) => last = error,
         }
     }
     Err(last)
@@ -101,7 +101,7 @@ fn page(pod: &str, node: &str) -> String {
     format!("Hello from pod {pod}{place}.\n")
 }
 
-fn read(name: &str) -> Option<String> {
+fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
@@ -109,15 +109,15 @@ fn hostname() -> Option<String> {
     nix::unistd::gethostname().ok()?.into_string().ok()
 }
 
-/// As process 1 of its namespace it would not hear SIGTERM without a handler.
-fn end_on_signal() {
-    extern "C" fn leave(_: i32) {
+/// PID 1 of a namespace receives SIGTERM only if it has a handler.
+fn exit_on_signal() {
+    extern "C" fn exit_now(_: i32) {
         // SAFETY: _exit is async-signal-safe.
         unsafe { nix::libc::_exit(0) }
     }
     for signal in [nix::sys::signal::Signal::SIGTERM, nix::sys::signal::Signal::SIGINT] {
         // SAFETY: the handler calls only _exit.
-        let _ = unsafe { nix::sys::signal::signal(signal, nix::sys::signal::SigHandler::Handler(leave)) };
+        let _ = unsafe { nix::sys::signal::signal(signal, nix::sys::signal::SigHandler::Handler(exit_now)) };
     }
 }
 

@@ -1,32 +1,32 @@
-//! The exam that every container runtime must pass, over the port alone. Runtimes that this machine cannot run are skipped by name.
+//! The contract test of the `Runtime` interface. Runtimes that cannot run on this machine are skipped with a message.
 
-use crate::ground;
-use crate::ground::Ground;
 use crate::isolation;
+use crate::runtime_fixture;
+use crate::runtime_fixture::RuntimeFixture;
 use node::pod::resources::Limits;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-pub(crate) fn sandbox(ground: &Ground, uid: &str) -> SandboxSpec {
-    // Shows how far the test is, where it takes minutes (`make cgroup2`).
+pub(crate) fn sandbox(fixture: &RuntimeFixture, uid: &str) -> SandboxSpec {
+    // Shows progress where the test takes minutes (`make cgroup2`).
     eprintln!("sandbox {uid}");
     SandboxSpec {
         uid: uid.into(),
-        name: "exam".into(),
+        name: "test".into(),
         namespace: "default".into(),
-        hostname: "exam-host".into(),
-        log_dir: ground.dir().join("logs").join(uid),
-        cgroup: format!("exam-{}/besteffort/pod{uid}", std::process::id()),
+        hostname: "test-host".into(),
+        log_dir: fixture.dir().join("logs").join(uid),
+        cgroup: format!("test-{}/besteffort/pod{uid}", std::process::id()),
         ..SandboxSpec::default()
     }
 }
 
-pub(crate) fn shell(ground: &Ground, name: &str, script: &str) -> ContainerSpec {
+pub(crate) fn shell(fixture: &RuntimeFixture, name: &str, script: &str) -> ContainerSpec {
     ContainerSpec {
         name: name.into(),
-        image: ground.image().into(),
+        image: fixture.image().into(),
         command: vec!["/bin/sh".into(), "-c".into(), script.into()],
         env: vec![("GREETING".into(), "hello".into())],
         cpu_shares: 2,
@@ -55,17 +55,17 @@ pub(crate) async fn until(
     panic!("never: {what}: {:?}", view(runtime, uid).await);
 }
 
-async fn life(ground: &Ground, runtime: &dyn Runtime) {
+async fn lifecycle(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("life-{}", std::process::id());
     assert_eq!(runtime.image("localhost/none:1").await, Ok(None));
-    assert!(runtime.image(ground.image()).await.expect("asks").is_some_and(|image| !image.id.is_empty()));
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
+    assert!(runtime.image(fixture.image()).await.expect("asks").is_some_and(|image| !image.id.is_empty()));
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     let up = view(runtime, &uid).await;
     assert!(up.ready && up.id == id && up.containers.is_empty(), "{up:?}");
-    assert_eq!(up.ips.is_empty(), !runtime.about().pod_network);
-    // One that ends by itself, with output and an exit code.
+    assert_eq!(up.ips.is_empty(), !runtime.info().pod_network);
+    // A container that exits with output and an exit code.
     let one =
-        runtime.create(&id, shell(ground, "one", "echo out-$GREETING; echo err >&2; exit 7")).await.expect("creates");
+        runtime.create(&id, shell(fixture, "one", "echo out-$GREETING; echo err >&2; exit 7")).await.expect("creates");
     runtime.start(&one).await.expect("starts");
     let done =
         until(runtime, &uid, "ends", |view| view.containers.iter().any(|c| c.id == one && c.end.is_some())).await;
@@ -73,15 +73,15 @@ async fn life(ground: &Ground, runtime: &dyn Runtime) {
     assert_eq!((end.code, end.reason.as_str()), (7, "Error"));
     let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
     assert!(log.contains("stdout F out-hello") && log.contains("stderr F err"), "{log}");
-    // One that goes on until it is stopped.
+    // A container that runs until it is stopped.
     let two = runtime
-        .create(&id, shell(ground, "two", "trap 'exit 5' TERM; while :; do sleep 0.05; done"))
+        .create(&id, shell(fixture, "two", "trap 'exit 5' TERM; while :; do sleep 0.05; done"))
         .await
         .expect("creates");
     runtime.start(&two).await.expect("starts");
     let collected = collect(
         runtime
-            .exec(&two, exec(&["/bin/sh", "-c", "cat; echo $GREETING; exit 3"], ground.embedded()))
+            .exec(&two, exec(&["/bin/sh", "-c", "cat; echo $GREETING; exit 3"], fixture.embedded()))
             .await
             .map(feed)
             .expect("execs"),
@@ -90,13 +90,13 @@ async fn life(ground: &Ground, runtime: &dyn Runtime) {
     let collected = collected.expect("collects");
     assert_eq!(
         (collected.code, String::from_utf8_lossy(&collected.stdout).into_owned()),
-        (3, if ground.embedded() { "typed\nhello\n" } else { "hello\n" }.to_owned())
+        (3, if fixture.embedded() { "typed\nhello\n" } else { "hello\n" }.to_owned())
     );
-    if !ground.embedded() {
+    if !fixture.embedded() {
         let typed = runtime.exec(&two, exec(&["/bin/cat"], true)).await.map(drop);
         let attached = runtime.attach(&two, false).await.map(drop);
         for refused in [typed, attached] {
-            assert!(matches!(refused, Err(RuntimeError::State(why)) if runtime.about().lacks.contains(&why)));
+            assert!(matches!(refused, Err(RuntimeError::State(error)) if runtime.info().limitations.contains(&error)));
         }
     }
     limits_change(runtime, &uid, &two).await;
@@ -104,9 +104,9 @@ async fn life(ground: &Ground, runtime: &dyn Runtime) {
     let done =
         until(runtime, &uid, "stops", |view| view.containers.iter().any(|c| c.id == two && c.end.is_some())).await;
     assert_eq!(done.containers.iter().find(|c| c.id == two).and_then(|c| c.end.as_ref()).map(|end| end.code), Some(5));
-    // One that does not hear: it is killed.
+    // A container that ignores SIGTERM is killed.
     let three = runtime
-        .create(&id, shell(ground, "three", "trap '' TERM; while :; do sleep 0.05; done"))
+        .create(&id, shell(fixture, "three", "trap '' TERM; while :; do sleep 0.05; done"))
         .await
         .expect("creates");
     runtime.start(&three).await.expect("starts");
@@ -130,14 +130,14 @@ async fn life(ground: &Ground, runtime: &dyn Runtime) {
     assert_eq!(runtime.list(Some(&uid)).await, Ok(vec![]));
 }
 
-/// A running container may use as much as it is told, where the runtime sets limits.
+/// A resize changes the limits of a running container, if the runtime sets limits.
 async fn limits_change(runtime: &dyn Runtime, uid: &str, container: &str) {
     let limits = Limits { cpu_shares: 512, cpu_quota: Some(50_000), memory_bytes: Some(64 << 20) };
     runtime.resize(container, limits).await.expect("changes the limits");
     let containers = view(runtime, uid).await.containers;
     let now = containers.iter().find(|one| one.id == container).expect("it is there").limits;
     if now.is_some() {
-        let kept = |files| ground::cgroup_value(container, files);
+        let kept = |files| runtime_fixture::cgroup_value(container, files);
         assert_eq!(now, Some(limits));
         assert_eq!(kept(["memory.limit_in_bytes", "memory.max"]), Some(64 << 20));
         assert_eq!(kept(["cpu.cfs_quota_us", "cpu.max"]), Some(50_000));
@@ -148,7 +148,7 @@ pub(crate) fn exec(command: &[&str], stdin: bool) -> ExecSpec {
     ExecSpec { command: command.iter().map(|&word| word.into()).collect(), stdin, tty: false }
 }
 
-/// Types a line and ends the input, on the side.
+/// Writes a line to stdin and closes it, in a separate task.
 fn feed(stream: node::runtime::BoxDuplex) -> node::runtime::BoxDuplex {
     let (ours, theirs) = tokio::io::duplex(64 * 1024);
     rt::spawn("feed", async move {
@@ -162,25 +162,25 @@ fn feed(stream: node::runtime::BoxDuplex) -> node::runtime::BoxDuplex {
     Box::new(theirs)
 }
 
-async fn bad_input(ground: &Ground, runtime: &dyn Runtime) {
+async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("bad-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
-    let missing = ContainerSpec { image: "localhost/none:1".into(), ..shell(ground, "x", "") };
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let missing = ContainerSpec { image: "localhost/none:1".into(), ..shell(fixture, "x", "") };
     assert!(runtime.create(&id, missing).await.is_err());
-    let no_program = ContainerSpec { command: vec!["/no/such/program".into()], ..shell(ground, "np", "") };
+    let no_program = ContainerSpec { command: vec!["/no/such/program".into()], ..shell(fixture, "np", "") };
     let made = runtime.create(&id, no_program).await.expect("creates");
-    let why = runtime.start(&made).await.expect_err("there is no such program");
+    let error = runtime.start(&made).await.expect_err("there is no such program");
     assert!(
-        why.to_string().contains("no such")
-            || why.to_string().contains("not found")
-            || why.to_string().contains("/no/such/program"),
-        "{why}"
+        error.to_string().contains("no such")
+            || error.to_string().contains("not found")
+            || error.to_string().contains("/no/such/program"),
+        "{error}"
     );
     let failed = until(runtime, &uid, "the failed start is an end", |view| view.containers[0].end.is_some()).await;
     let end = failed.containers[0].end.clone().expect("an end");
     assert_eq!((end.code, end.reason.as_str()), (128, "StartError"));
     assert!(matches!(runtime.start("nothing").await, Err(RuntimeError::NotFound(_))));
-    assert!(matches!(runtime.create("nothing", shell(ground, "x", "")).await, Err(RuntimeError::NotFound(_))));
+    assert!(matches!(runtime.create("nothing", shell(fixture, "x", "")).await, Err(RuntimeError::NotFound(_))));
     assert!(runtime.exec(&made, exec(&["true"], false)).await.is_err(), "an exec in what does not run");
     assert!(matches!(runtime.pull("NO NAME", None).await, Err(RuntimeError::InvalidImage(_))));
     let nobody = Some(Credentials { user: "u".into(), password: "p".into() });
@@ -189,14 +189,14 @@ async fn bad_input(ground: &Ground, runtime: &dyn Runtime) {
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// A shim that is killed takes its sandbox with it. Removing that one leaves the sandbox that replaces it alone.
-async fn replacement(ground: &Ground, runtime: &dyn Runtime) {
+/// Killing a shim stops its sandbox. Removing that sandbox does not affect its replacement.
+async fn replacement(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("lost-{}", std::process::id());
-    let lost = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
-    let one = runtime.create(&lost, shell(ground, "one", "while :; do sleep 0.05; done")).await.expect("creates");
+    let lost = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let one = runtime.create(&lost, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
     runtime.start(&one).await.expect("starts");
     rt::sleep(Duration::from_millis(300)).await;
-    ground::kill_shim(&lost);
+    runtime_fixture::kill_shim(&lost);
     let seen = until(runtime, &uid, "the sandbox is lost", |view| !view.ready).await;
     let (one, end) = (&seen.containers[0], seen.containers[0].end.clone().expect("an end"));
     assert!(end.finished >= one.started.expect("a start") + 250, "it ended when its shim was lost: {one:?}");
@@ -204,9 +204,9 @@ async fn replacement(ground: &Ground, runtime: &dyn Runtime) {
     assert_eq!(again.map(|end| end.finished), Some(end.finished));
     runtime.stop_sandbox(&lost).await.expect("stops what is lost");
     assert!(view(runtime, &uid).await.ips.is_empty(), "its address is free");
-    let next = SandboxSpec { attempt: 1, ..sandbox(ground, &uid) };
+    let next = SandboxSpec { attempt: 1, ..sandbox(fixture, &uid) };
     let next = runtime.run_sandbox(next).await.expect("the next sandbox");
-    let one = runtime.create(&next, shell(ground, "one", "while :; do sleep 0.05; done")).await.expect("creates");
+    let one = runtime.create(&next, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
     runtime.start(&one).await.expect("starts");
     runtime.remove_sandbox(&lost).await.expect("removes");
     rt::sleep(Duration::from_millis(200)).await;
@@ -215,12 +215,12 @@ async fn replacement(ground: &Ground, runtime: &dyn Runtime) {
     runtime.remove_sandbox(&next).await.expect("removes");
 }
 
-/// A container is stopped by the signal that its pod names, also by one of real time.
-async fn own_signal(ground: &Ground, runtime: &dyn Runtime) {
+/// A container gets its configured stop signal, even a real-time signal.
+async fn stop_signal_is_used(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("signal-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     let script = "trap 'exit 5' 37; while :; do sleep 0.05; done";
-    let spec = ContainerSpec { stop_signal: "SIGRTMIN+3".into(), ..shell(ground, "one", script) };
+    let spec = ContainerSpec { stop_signal: "SIGRTMIN+3".into(), ..shell(fixture, "one", script) };
     let one = runtime.create(&id, spec).await.expect("creates");
     runtime.start(&one).await.expect("starts");
     rt::sleep(Duration::from_millis(300)).await;
@@ -230,41 +230,41 @@ async fn own_signal(ground: &Ground, runtime: &dyn Runtime) {
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-async fn adoption(ground: &Ground) {
+async fn adoption(fixture: &RuntimeFixture) {
     let uid = format!("adopt-{}", std::process::id());
-    let first = ground.open().await.expect("opens");
-    let id = first.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
-    let one = first.create(&id, shell(ground, "one", "while :; do sleep 0.05; done")).await.expect("creates");
+    let first = fixture.open().await.expect("opens");
+    let id = first.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let one = first.create(&id, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
     first.start(&one).await.expect("starts");
     drop(first);
-    let second = ground.open().await.expect("opens again");
+    let second = fixture.open().await.expect("opens again");
     let mut events = second.events();
     let seen = view(&*second, &uid).await;
     assert!(seen.ready && seen.containers[0].started.is_some() && seen.containers[0].end.is_none(), "{seen:?}");
     second.stop(&one, 0).await.expect("stops");
     if let Some(events) = &mut events {
-        let said = rt::timeout(Duration::from_secs(5), events.recv()).await;
-        assert_eq!(said.flatten(), Some(uid.clone()), "an event of the adopted pod");
+        let output = rt::timeout(Duration::from_secs(5), events.recv()).await;
+        assert_eq!(output.flatten(), Some(uid.clone()), "an event of the adopted pod");
     }
     second.remove_sandbox(&id).await.expect("removes");
 }
 
-async fn forwarding(ground: &Ground, runtime: &dyn Runtime, port: u16) {
+async fn forwarding(fixture: &RuntimeFixture, runtime: &dyn Runtime, port: u16) {
     let uid = format!("fwd-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
-    let answer = "printf 'HTTP/1.0 200 OK\\r\\n\\r\\nHello from pod exam on node n9.'";
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let answer = "printf 'HTTP/1.0 200 OK\\r\\n\\r\\nHello from pod test on node n9.'";
     let script = format!("while :; do {answer} | nc -l -p {port}; done");
     let built_in = ContainerSpec {
         image: "rutter.dev/hello:latest".into(),
         command: vec![],
         env: vec![
             ("PORT".into(), port.to_string()),
-            ("POD_NAME".into(), "exam".into()),
+            ("POD_NAME".into(), "test".into()),
             ("NODE_NAME".into(), "n9".into()),
         ],
-        ..shell(ground, "web", "")
+        ..shell(fixture, "web", "")
     };
-    let serve = if ground.embedded() { built_in } else { shell(ground, "web", &script) };
+    let serve = if fixture.embedded() { built_in } else { shell(fixture, "web", &script) };
     let web = runtime.create(&id, serve).await.expect("creates");
     runtime.start(&web).await.expect("starts");
     let mut page = String::new();
@@ -276,23 +276,23 @@ async fn forwarding(ground: &Ground, runtime: &dyn Runtime, port: u16) {
         }
         rt::sleep(Duration::from_millis(25)).await;
     }
-    assert!(page.contains("Hello from pod exam on node n9."), "{page}");
+    assert!(page.contains("Hello from pod test on node n9."), "{page}");
     assert!(runtime.forward(&id, 1).await.is_err(), "nobody listens there");
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// What pods and their users do to a shim, which has one thread and serves the whole pod.
-async fn patience(ground: &Ground, runtime: &dyn Runtime, shared_network: bool) {
+/// Neither containers nor clients can block the shim's single thread.
+async fn shim_never_blocks(fixture: &RuntimeFixture, runtime: &dyn Runtime, shared_network: bool) {
     let uid = format!("patience-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(ground, &uid)).await.expect("a sandbox");
-    let deaf = ContainerSpec { stdin: true, ..shell(ground, "deaf", "while :; do sleep 0.05; done") };
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let deaf = ContainerSpec { stdin: true, ..shell(fixture, "deaf", "while :; do sleep 0.05; done") };
     let deaf = runtime.create(&id, deaf).await.expect("creates");
     runtime.start(&deaf).await.expect("starts");
-    // What an exec leaves behind writes for ever into its pipe; the exec ends all the same.
+    // An exec ends even if its child keeps writing to the pipe.
     let noise = runtime.exec(&deaf, exec(&["/bin/sh", "-c", "yes & exit 4"], false)).await.expect("execs");
     let ended = rt::timeout(Duration::from_secs(10), collect(noise)).await.expect("it ends").expect("collects");
     assert_eq!(ended.code, 4);
-    // What is typed to who does not read waits with who types it.
+    // A container that does not read stdin causes backpressure on the client.
     let mut typed = runtime.attach(&deaf, true).await.expect("attaches");
     let mut frame = vec![0, 0, 1, 0, 0];
     frame.resize(5 + 65_536, b'x');
@@ -302,23 +302,23 @@ async fn patience(ground: &Ground, runtime: &dyn Runtime, shared_network: bool) 
     }
     assert!(taken < 100, "6 MB were taken for a container that reads nothing");
     drop(typed);
-    // A port that never accepts holds up nobody else.
+    // A port that never accepts does not delay other requests.
     if shared_network {
         let (full, mut waiting) = full_port();
         let begun = rt::now();
-        let (forwarded, said) = tokio::join!(runtime.forward(&id, full), async {
+        let (forwarded, output) = tokio::join!(runtime.forward(&id, full), async {
             rt::sleep(Duration::from_millis(100)).await;
-            let said = collect(runtime.exec(&deaf, exec(&["/bin/sh", "-c", "exit 6"], false)).await.expect("execs"));
-            said.await.map(|said| (said.code, rt::now().since(begun).as_secs() < 4))
+            let output = collect(runtime.exec(&deaf, exec(&["/bin/sh", "-c", "exit 6"], false)).await.expect("execs"));
+            output.await.map(|output| (output.code, rt::now().since(begun).as_secs() < 4))
         });
-        assert_eq!(said, Ok((6, true)));
-        assert!(forwarded.is_err_and(|why| why.to_string().contains("nobody answers")));
+        assert_eq!(output, Ok((6, true)));
+        assert!(forwarded.is_err_and(|error| error.to_string().contains("timed out")));
         waiting.clear();
     }
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// A port whose queue is full: to connect there takes for ever. It lasts as long as what is returned with it.
+/// A port with a full accept queue, so that connecting hangs. It stays open while the returned descriptors exist.
 fn full_port() -> (u16, Vec<std::os::fd::OwnedFd>) {
     use nix::sys::socket::{
         AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, bind, connect, getsockname, listen, socket,
@@ -339,61 +339,61 @@ fn full_port() -> (u16, Vec<std::os::fd::OwnedFd>) {
     (address.port(), all)
 }
 
-/// Work of the disk is done beside the workers: the first look at a future only begins it.
-async fn beside(runtime: &dyn Runtime) {
+/// Disk work runs outside the async workers: the first poll only starts it.
+async fn disk_work_is_offloaded(runtime: &dyn Runtime) {
     let mut look = runtime.image("rutter.dev/hello:latest");
     let first = look.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
     assert!(first.is_pending());
     assert!(look.await.expect("asks").is_some());
 }
 
-async fn whole(ground: Ground, port: u16) {
-    let runtime = ground.open().await.expect("opens");
-    life(&ground, &*runtime).await;
-    bad_input(&ground, &*runtime).await;
-    if ground.embedded() {
-        beside(&*runtime).await;
-        replacement(&ground, &*runtime).await;
-        own_signal(&ground, &*runtime).await;
-        patience(&ground, &*runtime, !runtime.about().pod_network).await;
+async fn check_contract(fixture: RuntimeFixture, port: u16) {
+    let runtime = fixture.open().await.expect("opens");
+    lifecycle(&fixture, &*runtime).await;
+    bad_input(&fixture, &*runtime).await;
+    if fixture.embedded() {
+        disk_work_is_offloaded(&*runtime).await;
+        replacement(&fixture, &*runtime).await;
+        stop_signal_is_used(&fixture, &*runtime).await;
+        shim_never_blocks(&fixture, &*runtime, !runtime.info().pod_network).await;
     }
-    if runtime.about().name != "process" {
-        isolation::devices(&ground, &*runtime).await;
-        isolation::limits(&ground, &*runtime).await;
-        isolation::pod_limits(&ground, &*runtime).await;
-        isolation::rights(&ground, &*runtime).await;
-        isolation::names(&ground, &*runtime).await;
-        isolation::last_words(&ground, &*runtime).await;
-        isolation::sub_paths(&ground, &*runtime).await;
-        isolation::shared_processes(&ground, &*runtime).await;
-        isolation::target(&ground, &*runtime).await;
-        isolation::propagation(&ground, &*runtime).await;
+    if runtime.info().name != "process" {
+        isolation::devices(&fixture, &*runtime).await;
+        isolation::limits(&fixture, &*runtime).await;
+        isolation::pod_limits(&fixture, &*runtime).await;
+        isolation::security_context(&fixture, &*runtime).await;
+        isolation::names(&fixture, &*runtime).await;
+        isolation::termination_messages(&fixture, &*runtime).await;
+        isolation::sub_paths(&fixture, &*runtime).await;
+        isolation::shared_processes(&fixture, &*runtime).await;
+        isolation::target(&fixture, &*runtime).await;
+        isolation::propagation(&fixture, &*runtime).await;
     }
-    forwarding(&ground, &*runtime, port).await;
-    adoption(&ground).await;
-    ground.clean().await;
+    forwarding(&fixture, &*runtime, port).await;
+    adoption(&fixture).await;
+    fixture.clean().await;
 }
 
 #[tokio::test]
 async fn processes() {
-    match Ground::process() {
-        Ok(ground) => whole(ground, 18_231).await,
-        Err(why) => eprintln!("SKIPPED processes: {why}"),
+    match RuntimeFixture::process() {
+        Ok(fixture) => check_contract(fixture, 18_231).await,
+        Err(error) => eprintln!("SKIPPED processes: {error}"),
     }
 }
 
 #[tokio::test]
 async fn oci() {
-    match Ground::oci() {
-        Ok(ground) => whole(ground, 8080).await,
-        Err(why) => eprintln!("SKIPPED oci: {why}"),
+    match RuntimeFixture::oci() {
+        Ok(fixture) => check_contract(fixture, 8080).await,
+        Err(error) => eprintln!("SKIPPED oci: {error}"),
     }
 }
 
 #[tokio::test]
 async fn containerd() {
-    match Ground::containerd().await {
-        Ok(ground) => whole(ground, 8080).await,
-        Err(why) => eprintln!("SKIPPED containerd: {why}"),
+    match RuntimeFixture::containerd().await {
+        Ok(fixture) => check_contract(fixture, 8080).await,
+        Err(error) => eprintln!("SKIPPED containerd: {error}"),
     }
 }

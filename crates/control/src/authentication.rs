@@ -1,5 +1,5 @@
-//! Whom a member's API believes: the cluster's authority, the key that is made of it, and who an operator's files name. It reads files and
-//! leaves what they mean to the API server.
+//! Builds the API server's authentication configuration: the CA, the token signing key derived from it, and the
+//! operator's OIDC and webhook files.
 use crate::config::Config;
 use crate::error::ControlError;
 use apiserver::authentication::authenticator::Authenticator;
@@ -10,11 +10,11 @@ use link::authority::Authority;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Where machines keep the authorities that they believe: of Debian, of Fedora, of Alpine.
+/// The CA bundles of Debian, Fedora and Alpine.
 const ROOTS: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// What signs the tokens of service accounts: the same on each member.
+/// The signer of service account tokens, identical on all members.
 pub(crate) fn signer(authority: &Authority) -> Arc<Signer> {
     Arc::new(Signer::from_seed(&authority.token_seed()))
 }
@@ -23,26 +23,26 @@ pub(crate) fn of(authority: &Authority, others: Vec<Arc<dyn Authenticator>>) -> 
     AuthenticationConfig { signer: signer(authority), authority_pem: authority.certificate_pem().into(), others }
 }
 
-/// Those whom the member's files name.
+/// Loads the configured OIDC and webhook authenticators.
 ///
 /// # Errors
-/// In one line that names the file and says what to mend.
+/// If a file is unreadable or invalid.
 pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, ControlError> {
     let mut all = Vec::new();
     let wrong = |path: &Path| {
         let path = path.display().to_string();
-        move |why: String| ControlError::Trust(format!("{path}: {why}"))
+        move |error: String| ControlError::Trust(format!("{path}: {error}"))
     };
-    let read = |path: &Path| std::fs::read_to_string(path).map_err(|why| why.to_string());
+    let read = |path: &Path| std::fs::read_to_string(path).map_err(|error| error.to_string());
     if let Some(path) = &config.issuers {
         let text = read(path).map_err(wrong(path))?;
         all.extend(config::issuers(&text, &roots()).map_err(wrong(path))?);
     }
     if let Some(path) = &config.webhook {
         let text = read(path).map_err(wrong(path))?;
-        // Files that a kubeconfig names are found from where it stands.
+        // Paths in a kubeconfig are relative to its directory.
         let base = path.parent().unwrap_or(Path::new("."));
-        let beside = |name: &str| read(&base.join(name)).map_err(|why| format!("{name}: {why}"));
+        let beside = |name: &str| read(&base.join(name)).map_err(|error| format!("{name}: {error}"));
         all.push(config::webhook(&text, &roots(), &beside).map_err(wrong(path))?);
     }
     Ok(all)

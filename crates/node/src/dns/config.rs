@@ -1,0 +1,217 @@
+//! The configuration of the node's DNS server: zone, allowed clients and upstream servers. Pure.
+use super::DnsInputs;
+use super::zone::Zone;
+use crate::network::address::Cidr;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// The standard DNS port.
+pub const PORT: u16 = 53;
+
+/// The complete configuration of the DNS server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerConfig {
+    /// The listen address: the gateway of the node's pod CIDR.
+    pub address: Ipv4Addr,
+    /// The prefix length of the pod CIDR.
+    pub length: u8,
+    /// The runtime may assign pod addresses outside the pod CIDR.
+    pub foreign_pods: bool,
+    pub zone: Zone,
+    #[serde(rename = "onward")]
+    pub upstreams: Upstreams,
+}
+
+impl ServerConfig {
+    /// Also returns a warning if the ConfigMap is invalid.
+    #[must_use]
+    pub fn new(inputs: &DnsInputs, range: Cidr, foreign_pods: bool) -> (Self, Option<String>) {
+        let (mut upstreams, warnings) = Upstreams::read(inputs.settings.as_ref());
+        upstreams.own = own_addresses(inputs, range.gateway());
+        let zone = Zone::new(inputs);
+        (Self { address: range.gateway(), length: range.length, foreign_pods, zone, upstreams }, warnings)
+    }
+
+    /// Whether this address is in the range of this node's pods.
+    #[must_use]
+    pub fn in_range(&self, address: Ipv4Addr) -> bool {
+        let differ = self.address.to_bits() ^ address.to_bits();
+        differ >> (32 - u32::from(self.length.clamp(1, 32))) == 0
+    }
+}
+
+/// The addresses that reach this server: its listen address and the cluster IP of the DNS Service.
+fn own_addresses(inputs: &DnsInputs, address: Ipv4Addr) -> Vec<IpAddr> {
+    let ours = |service: &&Value| is_cluster_dns(service) && !has_selector(service);
+    let addresses =
+        inputs.services.iter().filter(ours).filter_map(|service| service["spec"]["clusterIP"].as_str()?.parse().ok());
+    [IpAddr::V4(address)].into_iter().chain(addresses).collect()
+}
+
+/// Whether this is the cluster's DNS Service, `kube-system/kube-dns`.
+#[must_use]
+pub fn is_cluster_dns(service: &Value) -> bool {
+    service["metadata"]["namespace"] == "kube-system" && service["metadata"]["name"] == "kube-dns"
+}
+
+/// Whether the Service has a selector. If the DNS Service has one, its pods serve DNS instead of the nodes.
+#[must_use]
+pub fn has_selector(service: &Value) -> bool {
+    service["spec"]["selector"].as_object().is_some_and(|selector| !selector.is_empty())
+}
+
+/// The upstream servers for names outside the cluster domain.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upstreams {
+    /// Servers by domain suffix.
+    stubs: BTreeMap<String, Vec<SocketAddr>>,
+    /// Servers for all other names. If empty, the host's servers are used.
+    upstream: Vec<SocketAddr>,
+    /// This server's own addresses, to which it never forwards.
+    own: Vec<IpAddr>,
+}
+
+impl Upstreams {
+    /// Parses `stubDomains` and `upstreamNameservers` (both JSON) of the ConfigMap `kube-system/kube-dns`. Invalid
+    /// entries are skipped and returned as a warning.
+    fn read(settings: Option<&Value>) -> (Self, Option<String>) {
+        let mut warnings = Vec::new();
+        let mut member = |name: &str| -> Option<Value> {
+            let text = settings?["data"][name].as_str().filter(|text| !text.trim().is_empty())?;
+            serde_json::from_str(text).map_err(|error| warnings.push(format!("{name} is not valid JSON: {error}"))).ok()
+        };
+        let (stubs, upstream) = (member("stubDomains"), member("upstreamNameservers"));
+        let mut upstreams = Self::default();
+        for (domain, list) in stubs.as_ref().and_then(Value::as_object).into_iter().flatten() {
+            let domain = domain.trim_matches('.').to_ascii_lowercase();
+            upstreams.stubs.insert(domain, parse_servers(list, "stubDomains", &mut warnings));
+        }
+        if let Some(list) = &upstream {
+            upstreams.upstream = parse_servers(list, "upstreamNameservers", &mut warnings);
+        }
+        if stubs.as_ref().is_some_and(|stubs| !stubs.is_object()) {
+            warnings.push("stubDomains must be an object of domains, each with a list of addresses".into());
+        }
+        let warnings = warnings.join("; ");
+        (upstreams, (!warnings.is_empty()).then(|| format!("invalid ConfigMap kube-system/kube-dns: {warnings}")))
+    }
+
+    /// The servers of the longest matching stub domain, or else the default ones. `machine` lists the host's servers.
+    #[must_use]
+    pub fn servers(&self, name: &str, machine: &[SocketAddr]) -> Vec<SocketAddr> {
+        let mut rest = Some(name);
+        while let Some(domain) = rest {
+            if let Some(servers) = self.stubs.get(domain) {
+                return self.without_own(servers);
+            }
+            rest = domain.split_once('.').map(|(_, above)| above);
+        }
+        self.without_own(if self.upstream.is_empty() { machine } else { &self.upstream })
+    }
+
+    /// The IPv4 addresses that reach this server.
+    pub(super) fn own(&self) -> impl Iterator<Item = &IpAddr> {
+        self.own.iter().filter(|address| address.is_ipv4())
+    }
+
+    fn without_own(&self, servers: &[SocketAddr]) -> Vec<SocketAddr> {
+        servers.iter().filter(|server| !self.own.contains(&server.ip())).copied().collect()
+    }
+}
+
+/// Parses a list of addresses with optional ports.
+fn parse_servers(list: &Value, member: &str, warnings: &mut Vec<String>) -> Vec<SocketAddr> {
+    let Some(list) = list.as_array() else {
+        warnings.push(format!("{member}: {list} is not a list of addresses"));
+        return Vec::new();
+    };
+    let mut found = Vec::new();
+    for one in list {
+        match one.as_str().and_then(server) {
+            Some(address) => found.push(address),
+            None => warnings.push(format!("{member}: {one} is not an IP address with an optional port")),
+        }
+    }
+    found
+}
+
+fn server(text: &str) -> Option<SocketAddr> {
+    text.parse().ok().or_else(|| Some(SocketAddr::new(text.parse().ok()?, PORT)))
+}
+
+/// The name servers in a machine's `resolv.conf`.
+#[must_use]
+pub fn parse_nameservers(text: &str) -> Vec<SocketAddr> {
+    let words = text.lines().map(str::split_whitespace);
+    let servers = words.filter_map(|mut words| if words.next() == Some("nameserver") { words.next() } else { None });
+    servers.filter_map(server).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn config(settings: Value) -> (ServerConfig, Option<String>) {
+        let service =
+            |name: &str, spec: Value| json!({"metadata": {"namespace": "kube-system", "name": name}, "spec": spec});
+        let services = vec![
+            service("kube-dns", json!({"clusterIP": "10.96.0.10"})),
+            service("other", json!({"clusterIP": "10.96.0.11"})),
+        ];
+        let inputs = DnsInputs { services, settings: Some(settings), ..DnsInputs::default() };
+        ServerConfig::new(&inputs, Cidr::parse("10.244.1.0/24").expect("a range"), false)
+    }
+
+    #[test]
+    fn each_name_has_its_servers() {
+        let stubs = r#"{"corp.example": ["192.0.2.1", "192.0.2.2:5353"], "lab.corp.example.": ["192.0.2.3"], "loop": ["10.96.0.10", "10.244.1.1"]}"#;
+        let (config, warnings) = config(json!({"data": {"stubDomains": stubs}}));
+        assert_eq!(warnings, None);
+        let machine = parse_nameservers(
+            "# a\nnameserver 192.0.2.9\nsearch x\nnameserver ::1\nnameserver 10.244.1.1\nnameserver\n",
+        );
+        let table = [
+            ("example", "192.0.2.9:53 [::1]:53"),
+            ("corp.example", "192.0.2.1:53 192.0.2.2:5353"),
+            ("a.b.corp.example", "192.0.2.1:53 192.0.2.2:5353"),
+            ("xcorp.example", "192.0.2.9:53 [::1]:53"),
+            ("a.lab.corp.example", "192.0.2.3:53"),
+            ("a.loop", ""),
+        ];
+        for (name, want) in table {
+            let servers: Vec<String> =
+                config.upstreams.servers(name, &machine).iter().map(SocketAddr::to_string).collect();
+            assert_eq!(servers.join(" "), want, "{name}");
+        }
+    }
+
+    #[test]
+    fn upstream_servers_replace_the_hosts_and_invalid_ones_are_reported() {
+        let machine = parse_nameservers("nameserver 192.0.2.9");
+        let (good, warnings) = config(json!({"data": {"upstreamNameservers": "[\"192.0.2.7\"]"}}));
+        assert_eq!(
+            (good.upstreams.servers("x", &machine), warnings),
+            (parse_nameservers("nameserver 192.0.2.7"), None)
+        );
+        for (member, text, expected) in [
+            ("upstreamNameservers", "192.0.2.7", "is not valid JSON"),
+            ("upstreamNameservers", "[\"dns.example\"]", "\"dns.example\" is not an IP address"),
+            ("stubDomains", "[]", "must be an object"),
+            ("stubDomains", "{\"x\": 1}", "1 is not a list"),
+        ] {
+            let (bad, warnings) = config(json!({"data": {member: text}}));
+            assert!(warnings.as_ref().is_some_and(|warnings| warnings.contains(expected)), "{text}: {warnings:?}");
+            assert_eq!(bad.upstreams.servers("y", &machine), machine);
+        }
+    }
+
+    #[test]
+    fn pods_are_known_by_their_range() {
+        let (config, _) = config(json!({}));
+        let within = |text: &str| config.in_range(text.parse().expect("an address"));
+        assert_eq!(["10.244.1.1", "10.244.1.255", "10.244.2.1", "192.0.2.1"].map(within), [true, true, false, false]);
+    }
+}

@@ -1,0 +1,84 @@
+//! Checks with ICMP echo which addresses are reachable.
+use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+use tokio::net::UdpSocket;
+
+/// Attempts for each address, and the timeout of each attempt.
+const ATTEMPTS: u32 = 3;
+const TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Returns the addresses that reply.
+pub(super) async fn reachable(targets: &BTreeSet<Ipv4Addr>) -> Result<BTreeSet<Ipv4Addr>, String> {
+    let words = |error: std::io::Error| format!("cannot ping other nodes: {error}");
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    let raw =
+        socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Icmp).map_err(|error| words(error.into()))?;
+    // `sendto` and `recvfrom` are the same for raw and UDP sockets.
+    let socket = UdpSocket::from_std(raw.into()).map_err(words)?;
+    #[expect(clippy::cast_possible_truncation, reason = "any 16 bits do")]
+    let identifier = rt::random() as u16;
+    let mut replied = BTreeSet::new();
+    for _ in 0..ATTEMPTS {
+        for ip in targets.difference(&replied) {
+            // An address without a route counts as unreachable.
+            let _ = socket.send_to(&request(identifier), SocketAddr::new(IpAddr::V4(*ip), 0)).await;
+        }
+        let receiving = async {
+            let mut buffer = [0; 128];
+            while replied.len() < targets.len() {
+                if let Ok((count, SocketAddr::V4(from))) = socket.recv_from(&mut buffer).await
+                    && is_reply(&buffer[..count], identifier)
+                    && targets.contains(from.ip())
+                {
+                    replied.insert(*from.ip());
+                }
+            }
+        };
+        if rt::timeout(TIMEOUT, receiving).await.is_some() {
+            break;
+        }
+    }
+    Ok(replied)
+}
+
+fn request(identifier: u16) -> [u8; 8] {
+    // Type 8 is an echo request. The checksum is the one's complement of the sum of all words.
+    let sum =
+        !0x0800_u16.wrapping_add(identifier).wrapping_add(u16::from(0x0800_u16.checked_add(identifier).is_none()));
+    let ([first, second], [high, low]) = (sum.to_be_bytes(), identifier.to_be_bytes());
+    [8, 0, first, second, high, low, 0, 0]
+}
+
+/// Whether this packet, its IP header included, is the reply to our request.
+fn is_reply(packet: &[u8], identifier: u16) -> bool {
+    let header = packet.first().map_or(0, |first| usize::from(first & 15) * 4);
+    packet.get(header..header + 6).is_some_and(|icmp| icmp[0] == 0 && icmp[4..6] == identifier.to_be_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_has_a_right_sum_and_only_its_reply_answers() {
+        for identifier in [0, 1, 0x1234, 0xf7ff, 0xf800, 0xffff] {
+            let words = request(identifier)
+                .chunks(2)
+                .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])))
+                .sum::<u32>();
+            assert_eq!((words & 0xffff) + (words >> 16), 0xffff, "{identifier}");
+            let mut packet = vec![0x45; 20];
+            packet.extend(request(identifier));
+            assert!(!is_reply(&packet, identifier), "a request is none");
+            packet[20] = 0;
+            assert!(
+                is_reply(&packet, identifier)
+                    && !is_reply(&packet, !identifier)
+                    && !is_reply(&packet[..22], identifier)
+            );
+        }
+        assert!(!is_reply(&[], 0));
+    }
+}
