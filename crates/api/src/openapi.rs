@@ -28,7 +28,7 @@ pub fn index(kinds: &KindRegistry) -> Value {
 /// if the group version is not served.
 #[must_use]
 pub fn document(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
-    let own: Vec<&Kind> = kinds.of(group, version).map(|kind| &**kind).collect();
+    let own: Vec<&Kind> = kinds.by_group_version(group, version).map(|kind| &**kind).collect();
     if own.is_empty() {
         return None;
     }
@@ -66,7 +66,7 @@ pub fn protobuf_v2(document: &Value) -> Vec<u8> {
 pub fn hash(kinds: &KindRegistry, group: &str, version: &str) -> String {
     let mut hasher = blake3::Hasher::new();
     hasher.update(env!("CARGO_PKG_VERSION").as_bytes());
-    for kind in kinds.of(group, version) {
+    for kind in kinds.by_group_version(group, version) {
         for part in [&kind.group, &kind.version, &kind.kind, &kind.plural] {
             hasher.update(part.as_bytes());
             hasher.update(&[0]);

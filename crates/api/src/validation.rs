@@ -29,7 +29,7 @@ pub fn create(kind: &Kind, object: &Value) -> Result<(), Status> {
     metadata::validate_create(kind, strategy, object, &mut errors);
     (strategy.validate)(kind, object, &mut errors);
     (strategy.validate_create)(kind, object, &mut errors);
-    errors.refuse(kind, checks::text(&object["metadata"], "name"))
+    errors.into_result(kind, checks::text(&object["metadata"], "name"))
 }
 
 /// Validates the change from `old` to `new`. `subresource` is empty for an update of the object itself.
@@ -51,7 +51,7 @@ pub fn update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Resul
     } else {
         (strategy.subresource(subresource).validate_update)(kind, old, new, &mut errors);
     }
-    errors.refuse(kind, checks::text(&new["metadata"], "name"))
+    errors.into_result(kind, checks::text(&new["metadata"], "name"))
 }
 
 /// Whether the objects differ in more than metadata and status.

@@ -81,7 +81,7 @@ pub fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
 #[must_use]
 pub fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
     let mut list = Vec::new();
-    for kind in kinds.of(group, version) {
+    for kind in kinds.by_group_version(group, version) {
         let mut entry = json!({"name": &*kind.plural, "singularName": &*kind.singular, "namespaced": kind.namespaced,
             "kind": &*kind.kind, "verbs": texts(&kind.verbs)});
         add_aliases(&mut entry, kind);
@@ -133,7 +133,7 @@ pub fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
             .versions(group)
             .into_iter()
             .map(|version| {
-                let resources: Vec<Value> = kinds.of(group, version).map(|kind| entry(kind)).collect();
+                let resources: Vec<Value> = kinds.by_group_version(group, version).map(|kind| entry(kind)).collect();
                 json!({"version": version, "freshness": "Current", "resources": resources})
             })
             .collect();

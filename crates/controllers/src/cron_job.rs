@@ -134,7 +134,7 @@ impl CronJobSync<'_> {
         };
         let text_of = text(&self.value, "/spec/schedule").to_owned();
         let schedule = match CronSchedule::parse(&text_of) {
-            Ok(schedule) => schedule.of(zone),
+            Ok(schedule) => schedule.in_zone(zone),
             Err(error) => {
                 return self.warn_once("UnparseableSchedule", &format!("unparseable schedule: {text_of:?} : {error}"));
             }
@@ -149,7 +149,7 @@ impl CronJobSync<'_> {
             "Replace" => active.iter().for_each(|(job, _)| self.delete_job(job)),
             _ => {}
         }
-        self.create_job(due, &schedule.shown(due));
+        self.create_job(due, &schedule.format_local(due));
     }
 
     fn create_job(&mut self, due: Millis, shown: &str) {

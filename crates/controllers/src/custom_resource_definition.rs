@@ -80,7 +80,7 @@ fn accept_names(view: &View, definition: &Arc<Object>, now: Millis) -> Decision 
     }
     let (mut after, mut taken) = (before.clone(), AcceptedNames::default());
     for other in view.list(RESOURCE, None) {
-        taken.note(&before, &other.value());
+        taken.add(&before, &other.value());
     }
     names::update_status(&mut after, &taken, &now.rfc3339());
     if before == after {

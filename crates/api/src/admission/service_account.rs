@@ -21,7 +21,7 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
         return Err(request.forbidden(pod, &why));
     };
     let suffix = suffix(request, pod);
-    service_account::complete(pod, &account.value(), &suffix);
+    service_account::apply_to_pod(pod, &account.value(), &suffix);
     Ok(())
 }
 

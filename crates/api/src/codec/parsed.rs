@@ -1,6 +1,6 @@
 //! A decoded JSON or YAML document and its duplicate fields. The last duplicate wins.
 use crate::limits::COMPLAINTS_MAX;
-use crate::validation::path::clipped;
+use crate::validation::path::truncate;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
@@ -141,7 +141,7 @@ impl<'de> Visitor<'de> for ValueSeed {
         while let Some(ParsedValue(item)) = list.next_element_seed(inner)? {
             let at = items.len();
             let capacity = COMPLAINTS_MAX - duplicates.len();
-            duplicates.extend(item.duplicates.into_iter().take(capacity).map(|path| clipped(format!("[{at}]{path}"))));
+            duplicates.extend(item.duplicates.into_iter().take(capacity).map(|path| truncate(format!("[{at}]{path}"))));
             items.push(item.value);
         }
         Ok(ParsedValue(Parsed { value: Value::Array(items), duplicates }))
@@ -153,9 +153,9 @@ impl<'de> Visitor<'de> for ValueSeed {
             let ParsedValue(member) = map.next_value_seed(inner)?;
             let capacity = COMPLAINTS_MAX - duplicates.len();
             duplicates
-                .extend(member.duplicates.into_iter().take(capacity).map(|path| clipped(format!(".{name}{path}"))));
+                .extend(member.duplicates.into_iter().take(capacity).map(|path| truncate(format!(".{name}{path}"))));
             if members.contains_key(&name) && duplicates.len() < COMPLAINTS_MAX {
-                duplicates.push(clipped(format!(".{name}")));
+                duplicates.push(truncate(format!(".{name}")));
             }
             members.insert(name, member.value);
         }

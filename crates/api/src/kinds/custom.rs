@@ -8,7 +8,7 @@ use crate::kinds::version_order;
 use crate::schema::structural::Structural;
 use crate::status::{Status, qualified};
 use crate::validation::checks::text;
-use crate::validation::invalid::FieldErrors;
+use crate::validation::errors::FieldErrors;
 use crate::validation::metadata;
 use serde_json::Value;
 use std::sync::Arc;
@@ -61,23 +61,25 @@ pub fn from_crd(definition: &Value) -> Result<Vec<Kind>, Status> {
     let mut kinds = Vec::new();
     for (at, version) in versions(spec).enumerate() {
         if version["served"] == true {
-            kinds.push(kind(definition, version, &format!("spec.versions[{at}]"), &mut errors));
+            kinds.push(read_kind(definition, version, &format!("spec.versions[{at}]"), &mut errors));
         }
     }
     if errors.causes.is_empty() {
         return Ok(kinds);
     }
-    let own = builtin().iter().find(|kind| &*kind.group == GROUP && &*kind.kind == "CustomResourceDefinition");
-    let own = own.ok_or_else(|| Status::internal("the kind CustomResourceDefinition is not known"))?;
+    let definition_kind =
+        builtin().iter().find(|kind| &*kind.group == GROUP && &*kind.kind == "CustomResourceDefinition");
+    let definition_kind =
+        definition_kind.ok_or_else(|| Status::internal("the kind CustomResourceDefinition is not known"))?;
     let name = definition["metadata"]["name"].as_str().unwrap_or_default();
-    errors.refuse(own, name).map(|()| Vec::new())
+    errors.into_result(definition_kind, name).map(|()| Vec::new())
 }
 
 fn versions(spec: &Value) -> impl Iterator<Item = &Value> {
     spec["versions"].as_array().into_iter().flatten()
 }
 
-fn kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldErrors) -> Kind {
+fn read_kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldErrors) -> Kind {
     let (spec, given) = (&definition["spec"], &definition["status"]["acceptedNames"]);
     let names = if text(given, "plural").is_empty() { &spec["names"] } else { given };
     let group = text(spec, "group");
@@ -87,7 +89,7 @@ fn kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldError
     let or = |text: &str, other: String| if text.is_empty() { other.into() } else { text.into() };
     let schema_path = format!("{path}.schema.openAPIV3Schema");
     let schema = Structural::read(&version["schema"]["openAPIV3Schema"], &schema_path, errors);
-    let (subresources, scale) = subresources(&version["subresources"], (group, name, kind));
+    let (subresources, scale) = read_subresources(&version["subresources"], (group, name, kind));
     Kind {
         group: group.into(),
         version: name.into(),
@@ -103,7 +105,7 @@ fn kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldError
         delete_returns: DeleteReturns::Status,
         resource: qualified(group, plural).into(),
         schema: Schema::Custom(Arc::new(schema)),
-        columns: columns(&version["additionalPrinterColumns"]),
+        columns: read_columns(&version["additionalPrinterColumns"]),
         selectable: version["selectableFields"]
             .as_array()
             .into_iter()
@@ -111,7 +113,7 @@ fn kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldError
             .map(|field| text(field, "jsonPath").trim_start_matches('.').into())
             .collect(),
         scale,
-        deprecated: deprecated(spec, version),
+        deprecated: deprecation_warning(spec, version),
         stored_in: versions(spec)
             .find(|one| one["storage"] == true && one["served"] == true)
             .map(|one| text(one, "name").into()),
@@ -121,12 +123,12 @@ fn kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldError
 
 /// Returns the warning for a deprecated version: its `deprecationWarning`, or a text that names the version to use
 /// instead.
-fn deprecated(spec: &Value, version: &Value) -> Option<Box<str>> {
+fn deprecation_warning(spec: &Value, version: &Value) -> Option<Box<str>> {
     if version["deprecated"] != true {
         return None;
     }
-    if let Some(own) = version["deprecationWarning"].as_str() {
-        return Some(own.into());
+    if let Some(warning) = version["deprecationWarning"].as_str() {
+        return Some(warning.into());
     }
     let (group, kind, name) = (text(spec, "group"), text(&spec["names"], "kind"), text(version, "name"));
     let better = |other: &&Value| {
@@ -140,7 +142,10 @@ fn deprecated(spec: &Value, version: &Value) -> Option<Box<str>> {
     Some(format!("{group}/{name} {kind} is deprecated{instead}").into())
 }
 
-fn subresources(source: &Value, (group, version, kind): (&str, &str, &str)) -> (Vec<Subresource>, Option<ScalePaths>) {
+fn read_subresources(
+    source: &Value,
+    (group, version, kind): (&str, &str, &str),
+) -> (Vec<Subresource>, Option<ScalePaths>) {
     let one = |name: &str, group: &str, version: &str, kind: &str| Subresource {
         name: name.into(),
         verbs: ["get", "patch", "update"].map(Into::into).to_vec(),
@@ -167,7 +172,7 @@ fn subresources(source: &Value, (group, version, kind): (&str, &str, &str)) -> (
 }
 
 /// Reads `additionalPrinterColumns`.
-fn columns(source: &Value) -> Vec<PrinterColumn> {
+fn read_columns(source: &Value) -> Vec<PrinterColumn> {
     let columns = source.as_array().into_iter().flatten();
     columns
         .map(|column| PrinterColumn {

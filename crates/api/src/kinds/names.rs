@@ -4,7 +4,7 @@ use crate::status::qualified;
 use std::sync::LazyLock;
 
 static TABLE: &str = include_str!("../../data/kinds.tsv");
-static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| TABLE.lines().skip(1).filter_map(row).collect());
+static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| TABLE.lines().skip(1).filter_map(parse_row).collect());
 
 const VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 
@@ -12,7 +12,7 @@ pub(super) fn builtin() -> &'static [Kind] {
     &KINDS
 }
 
-fn row(line: &str) -> Option<Kind> {
+fn parse_row(line: &str) -> Option<Kind> {
     let mut cells = line.split('\t');
     let mut next = || cells.next();
     let (group, version, kind, plural, singular) = (next()?, next()?, next()?, next()?, next()?);
@@ -27,11 +27,14 @@ fn row(line: &str) -> Option<Kind> {
         list_kind: format!("{kind}List").into(),
         plural: plural.into(),
         singular: singular.into(),
-        short_names: words(short_names, ','),
-        categories: words(categories, ','),
+        short_names: split_list(short_names, ','),
+        categories: split_list(categories, ','),
         namespaced: scope == "n",
-        verbs: verb_list(verbs),
-        subresources: subresources.split(';').filter_map(|text| subresource(text, group, version, kind)).collect(),
+        verbs: parse_verbs(verbs),
+        subresources: subresources
+            .split(';')
+            .filter_map(|text| parse_subresource(text, group, version, kind))
+            .collect(),
         delete_returns: if returns == "object" { DeleteReturns::Object } else { DeleteReturns::Status },
         resource: if group == "events.k8s.io" { plural.into() } else { qualified(group, plural).into() },
         schema: Schema::Message(message.into()),
@@ -44,16 +47,16 @@ fn row(line: &str) -> Option<Kind> {
     })
 }
 
-fn verb_list(text: &str) -> Vec<Box<str>> {
+fn parse_verbs(text: &str) -> Vec<Box<str>> {
     match text.strip_prefix('-') {
         Some(without) => VERBS.iter().filter(|verb| **verb != without).map(|verb| (*verb).into()).collect(),
         None if text == "*" => VERBS.iter().map(|verb| (*verb).into()).collect(),
-        None => words(text, ','),
+        None => split_list(text, ','),
     }
 }
 
 /// `status:get+patch+update:` (body of the kind itself) or `scale:get+update:autoscaling/v1/Scale`.
-fn subresource(text: &str, group: &str, version: &str, kind: &str) -> Option<Subresource> {
+fn parse_subresource(text: &str, group: &str, version: &str, kind: &str) -> Option<Subresource> {
     let mut parts = text.split(':');
     let (name, verbs, body) = (parts.next()?, parts.next()?, parts.next()?);
     let (group, version, kind) = match body.split('/').collect::<Vec<_>>()[..] {
@@ -63,14 +66,14 @@ fn subresource(text: &str, group: &str, version: &str, kind: &str) -> Option<Sub
     };
     Some(Subresource {
         name: name.into(),
-        verbs: words(verbs, '+'),
+        verbs: split_list(verbs, '+'),
         group: group.into(),
         version: version.into(),
         kind: kind.into(),
     })
 }
 
-fn words(text: &str, separator: char) -> Vec<Box<str>> {
+fn split_list(text: &str, separator: char) -> Vec<Box<str>> {
     text.split(separator).filter(|word| !word.is_empty()).map(Into::into).collect()
 }
 

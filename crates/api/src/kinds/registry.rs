@@ -18,9 +18,10 @@ impl KindRegistry {
     #[must_use]
     pub fn new(custom: impl IntoIterator<Item = Arc<Kind>>) -> Self {
         let mut all: Vec<Arc<Kind>> = builtin().iter().cloned().map(Arc::new).collect();
-        let own = all.len();
+        let builtin_count = all.len();
         for kind in custom {
-            let taken = all[..own].iter().any(|known| known.group == kind.group && known.plural == kind.plural);
+            let taken =
+                all[..builtin_count].iter().any(|known| known.group == kind.group && known.plural == kind.plural);
             if !taken {
                 all.push(kind);
             }
@@ -103,7 +104,7 @@ impl KindRegistry {
     }
 
     /// The kinds of one group and version.
-    pub fn of<'a>(&'a self, group: &'a str, version: &'a str) -> impl Iterator<Item = &'a Arc<Kind>> {
+    pub fn by_group_version<'a>(&'a self, group: &'a str, version: &'a str) -> impl Iterator<Item = &'a Arc<Kind>> {
         self.all.iter().filter(move |kind| &*kind.group == group && &*kind.version == version)
     }
 }

@@ -60,14 +60,6 @@ pub(crate) fn selector(selector: &Value) -> String {
     join(parts.into_iter(), "<none>")
 }
 
-pub(crate) fn condition<'a>(value: &'a Value, kind: &str) -> Option<&'a Value> {
-    list(&value["status"]["conditions"]).iter().find(|condition| condition["type"] == kind)
-}
-
-pub(crate) fn is_condition_true(value: &Value, kind: &str) -> bool {
-    condition(value, kind).is_some_and(|condition| condition["status"] == "True")
-}
-
 /// Formats a scalar, or returns `missing` if it is absent or empty.
 pub(crate) fn text_or(value: &Value, missing: &str) -> String {
     scalar(value).unwrap_or_else(|| missing.into())

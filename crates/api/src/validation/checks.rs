@@ -181,14 +181,14 @@ pub(crate) fn invalid_without_value(field: &str, detail: &str, errors: &mut Fiel
 }
 
 /// Validates the name of a storage or device driver.
-pub(crate) fn validate_driver_name(own: &str, path: &str, errors: &mut FieldErrors) {
-    if own.is_empty() {
+pub(crate) fn validate_driver_name(name: &str, path: &str, errors: &mut FieldErrors) {
+    if name.is_empty() {
         errors.required(path, "");
         return;
     }
-    if own.len() > 63 {
+    if name.len() > 63 {
         errors.too_long(path, 63);
     }
-    let lower = own.to_lowercase();
-    invalid_each(path, own, names::subdomain(&lower), errors);
+    let lower = name.to_lowercase();
+    invalid_each(path, name, names::subdomain(&lower), errors);
 }

@@ -9,24 +9,24 @@ pub struct FieldErrors {
 }
 
 impl FieldErrors {
-    pub fn required(&mut self, field: impl Into<String>, why: &str) {
-        self.add("FieldValueRequired", "Required value", field, why);
+    pub fn required(&mut self, field: impl Into<String>, detail: &str) {
+        self.add("FieldValueRequired", "Required value", field, detail);
     }
 
-    pub fn invalid(&mut self, field: impl Into<String>, value: &Value, why: &str) {
-        self.add("FieldValueInvalid", &format!("Invalid value: {}", shown(value)), field, why);
+    pub fn invalid(&mut self, field: impl Into<String>, value: &Value, detail: &str) {
+        self.add("FieldValueInvalid", &format!("Invalid value: {}", format_value(value)), field, detail);
     }
 
-    pub fn invalid_text(&mut self, field: impl Into<String>, value: &str, why: &str) {
-        self.add("FieldValueInvalid", &format!("Invalid value: {value:?}"), field, why);
+    pub fn invalid_text(&mut self, field: impl Into<String>, value: &str, detail: &str) {
+        self.add("FieldValueInvalid", &format!("Invalid value: {value:?}"), field, detail);
     }
 
-    pub fn forbidden(&mut self, field: impl Into<String>, why: &str) {
-        self.add("FieldValueForbidden", "Forbidden", field, why);
+    pub fn forbidden(&mut self, field: impl Into<String>, detail: &str) {
+        self.add("FieldValueForbidden", "Forbidden", field, detail);
     }
 
     pub fn duplicate(&mut self, field: impl Into<String>, value: &Value) {
-        self.add("FieldValueDuplicate", &format!("Duplicate value: {}", shown(value)), field, "");
+        self.add("FieldValueDuplicate", &format!("Duplicate value: {}", format_value(value)), field, "");
     }
 
     pub fn not_found(&mut self, field: impl Into<String>, value: &str) {
@@ -40,20 +40,20 @@ impl FieldErrors {
     pub fn unsupported(&mut self, field: impl Into<String>, value: &Value, known: &[&str]) {
         let mut known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
         known.sort();
-        let why = format!("supported values: {}", known.join(", "));
-        self.add("FieldValueNotSupported", &format!("Unsupported value: {}", shown(value)), field, &why);
+        let detail = format!("supported values: {}", known.join(", "));
+        self.add("FieldValueNotSupported", &format!("Unsupported value: {}", format_value(value)), field, &detail);
     }
 
     /// Like `unsupported`, but keeps the order of the supported values.
-    pub fn unknown_word(&mut self, field: impl Into<String>, value: &Value, known: &[&str]) {
+    pub fn unsupported_unsorted(&mut self, field: impl Into<String>, value: &Value, known: &[&str]) {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
-        let why = format!("supported values: {}", known.join(", "));
-        self.add("FieldValueNotSupported", &format!("Unsupported value: {}", shown(value)), field, &why);
+        let detail = format!("supported values: {}", known.join(", "));
+        self.add("FieldValueNotSupported", &format!("Unsupported value: {}", format_value(value)), field, &detail);
     }
 
     /// `found` is the name of the actual type.
-    pub fn wrong_type(&mut self, field: impl Into<String>, found: &str, why: &str) {
-        self.add("FieldValueTypeInvalid", &format!("Invalid value: {found:?}"), field, why);
+    pub fn wrong_type(&mut self, field: impl Into<String>, found: &str, detail: &str) {
+        self.add("FieldValueTypeInvalid", &format!("Invalid value: {found:?}"), field, detail);
     }
 
     pub fn too_many(&mut self, field: impl Into<String>, found: u64, most: u64) {
@@ -66,13 +66,13 @@ impl FieldErrors {
         );
     }
 
-    fn add(&mut self, reason: &'static str, what: &str, field: impl Into<String>, why: &str) {
-        let message = if why.is_empty() { what.to_owned() } else { format!("{what}: {why}") };
+    fn add(&mut self, reason: &'static str, what: &str, field: impl Into<String>, detail: &str) {
+        let message = if detail.is_empty() { what.to_owned() } else { format!("{what}: {detail}") };
         self.causes.push(Cause { reason, message, field: field.into() });
     }
 }
 
-fn shown(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     const SHOWN_MAX: usize = 1_000;
     let mut text = value.to_string();
     if text.len() > SHOWN_MAX {

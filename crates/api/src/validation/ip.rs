@@ -109,8 +109,8 @@ mod tests {
 
     #[test]
     fn addresses_of_both_kinds() {
-        for good in ["10.0.0.1", "010.0.0.1", "::1", "2001:db8::1"] {
-            assert!(parse(good).is_some(), "{good}");
+        for valid in ["10.0.0.1", "010.0.0.1", "::1", "2001:db8::1"] {
+            assert!(parse(valid).is_some(), "{valid}");
         }
         for bad in ["", "10.0.0", "10.0.0.256", "10.0.0.1.2", "a", ":", "1.2.3.+4"] {
             assert!(parse(bad).is_none(), "{bad}");

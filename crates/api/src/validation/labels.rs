@@ -55,19 +55,19 @@ pub(crate) fn validate_selector(selector: &Value, path: &str, errors: &mut Field
 
 /// Validates a workload's selector, which must not be empty, and returns it parsed. `of` names the kind in errors.
 pub(crate) fn validate_workload_selector(spec: &Value, of: &str, errors: &mut FieldErrors) -> Option<LabelSelector> {
-    let (own, path) = (&spec["selector"], "spec.selector");
-    if own.is_null() {
+    let (label_selector, path) = (&spec["selector"], "spec.selector");
+    if label_selector.is_null() {
         errors.required(path, "");
-        return LabelSelector::of(own).ok();
+        return LabelSelector::of(label_selector).ok();
     }
-    validate_selector(own, path, errors);
-    if items(own, "matchExpressions").is_empty() && members(own, "matchLabels").next().is_none() {
-        invalid_formatted(path, &go_selector(own), &format!("empty selector is invalid for {of}"), errors);
+    validate_selector(label_selector, path, errors);
+    if items(label_selector, "matchExpressions").is_empty() && members(label_selector, "matchLabels").next().is_none() {
+        invalid_formatted(path, &go_selector(label_selector), &format!("empty selector is invalid for {of}"), errors);
         return None;
     }
-    let read = LabelSelector::of(own);
+    let read = LabelSelector::of(label_selector);
     if read.is_err() {
-        invalid_formatted(path, &go_selector(own), "invalid label selector", errors);
+        invalid_formatted(path, &go_selector(label_selector), "invalid label selector", errors);
     }
     read.ok()
 }

@@ -73,8 +73,8 @@ pub(crate) fn validate_embedded(value: &Value, path: &str, errors: &mut FieldErr
         other => return errors.invalid(path, other, "must be an object"),
     }
     for member in ["name", "generateName"] {
-        let own = text(meta, member);
-        invalid_each(&format!("{path}.{member}"), own, names::path_segment(own), errors);
+        let name = text(meta, member);
+        invalid_each(&format!("{path}.{member}"), name, names::path_segment(name), errors);
     }
     let space = text(meta, "namespace");
     if !space.is_empty() {

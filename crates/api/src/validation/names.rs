@@ -171,23 +171,23 @@ pub fn variable(name: &str) -> Vec<String> {
 /// Validates a port name (RFC 6335).
 #[must_use]
 pub fn port(name: &str) -> Vec<String> {
-    let mut whys: Vec<&str> = Vec::new();
+    let mut details: Vec<&str> = Vec::new();
     if name.len() > 15 {
-        whys.push("must be no more than 15 characters");
+        details.push("must be no more than 15 characters");
     }
     if !name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-') {
-        whys.push("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)");
+        details.push("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)");
     }
     if !name.contains(|c: char| c.is_ascii_lowercase()) {
-        whys.push("must contain at least one letter (a-z)");
+        details.push("must contain at least one letter (a-z)");
     }
     if name.contains("--") {
-        whys.push("must not contain consecutive hyphens");
+        details.push("must not contain consecutive hyphens");
     }
     if name.starts_with('-') || name.ends_with('-') {
-        whys.push("must not begin or end with a hyphen");
+        details.push("must not begin or end with a hyphen");
     }
-    whys.into_iter().map(str::to_owned).collect()
+    details.into_iter().map(str::to_owned).collect()
 }
 
 /// Validates a key of a ConfigMap or Secret.
@@ -234,8 +234,8 @@ mod tests {
 
     #[test]
     fn good_and_bad_names() {
-        for good in ["a", "a.b", "0-1", "example.com", "x".repeat(253).as_str()] {
-            assert!(subdomain(good).is_empty(), "{good}");
+        for valid in ["a", "a.b", "0-1", "example.com", "x".repeat(253).as_str()] {
+            assert!(subdomain(valid).is_empty(), "{valid}");
         }
         for bad in ["", "Bad_Name", "a..b", "-a", "a-", "a.", "ü", "x".repeat(254).as_str()] {
             assert!(!subdomain(bad).is_empty(), "{bad}");

@@ -3,7 +3,7 @@
 use crate::limits::PLACE_BYTES_MAX;
 
 /// Truncates `text` to the maximum length of a field path.
-pub(crate) fn clipped(mut text: String) -> String {
+pub(crate) fn truncate(mut text: String) -> String {
     if text.len() > PLACE_BYTES_MAX {
         let mut end = PLACE_BYTES_MAX;
         while !text.is_char_boundary(end) {
@@ -18,13 +18,13 @@ pub(crate) fn clipped(mut text: String) -> String {
 /// Appends `.name` to `path`.
 pub(crate) fn member(path: &str, name: &str) -> String {
     match path {
-        "" => clipped(name.to_owned()),
+        "" => truncate(name.to_owned()),
         path if path.len() >= PLACE_BYTES_MAX => path.to_owned(),
-        path => clipped(format!("{path}.{name}")),
+        path => truncate(format!("{path}.{name}")),
     }
 }
 
 /// Appends the index `[at]` to `path`.
 pub(crate) fn item(path: &str, at: usize) -> String {
-    clipped(format!("{path}[{at}]"))
+    truncate(format!("{path}[{at}]"))
 }

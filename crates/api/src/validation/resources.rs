@@ -19,20 +19,20 @@ const INTEGER_RESOURCES: [&str; 8] = [
 const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
 
 /// Validates the name of a resource that a container requests.
-pub(crate) fn validate_container_resource_name(own: &str, path: &str, errors: &mut FieldErrors) {
-    invalid_each(path, own, names::qualified(own), errors);
-    if own.contains('/') {
-        if !own.contains("kubernetes.io/") && format!("requests.{own}").len() > 253 {
-            errors.invalid_text(path, own, "doesn't follow extended resource name standard");
+pub(crate) fn validate_container_resource_name(name: &str, path: &str, errors: &mut FieldErrors) {
+    invalid_each(path, name, names::qualified(name), errors);
+    if name.contains('/') {
+        if !name.contains("kubernetes.io/") && format!("requests.{name}").len() > 253 {
+            errors.invalid_text(path, name, "doesn't follow extended resource name standard");
         }
-    } else if !own.is_empty()
-        && !matches!(own, "cpu" | "memory" | "ephemeral-storage" | "storage")
-        && !own.starts_with("hugepages-")
+    } else if !name.is_empty()
+        && !matches!(name, "cpu" | "memory" | "ephemeral-storage" | "storage")
+        && !name.starts_with("hugepages-")
     {
-        errors.invalid_text(path, own, "must be a standard resource type or fully qualified");
-        errors.invalid_text(path, own, "must be a standard resource for containers");
-    } else if own == "storage" {
-        errors.invalid_text(path, own, "must be a standard resource for containers");
+        errors.invalid_text(path, name, "must be a standard resource type or fully qualified");
+        errors.invalid_text(path, name, "must be a standard resource for containers");
+    } else if name == "storage" {
+        errors.invalid_text(path, name, "must be a standard resource for containers");
     }
 }
 

@@ -84,16 +84,16 @@ fn a_pod_keeps_its_node_as_recorded() {
     old["spec"]["nodeName"] = "n9".into();
     let mut new = old.clone();
     new["spec"]["nodeName"] = "q".into();
-    let told = message(changed("Pod", &old, &new));
+    let messages = message(changed("Pod", &old, &new));
     assert!(
-        told.starts_with(
+        messages.starts_with(
             "Pod \"p\" is invalid: spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,\
              `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
              tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n"
         ),
-        "{told}"
+        "{messages}"
     );
-    assert!(told.contains("- \tnodeName: \"n9\"\n+ \tnodeName: \"q\"\n"), "{told}");
+    assert!(messages.contains("- \tnodeName: \"n9\"\n+ \tnodeName: \"q\"\n"), "{messages}");
 }
 
 #[test]
@@ -137,12 +137,12 @@ fn what_a_pod_may_say() {
             "spec.containers[1].name"
         ]
     );
-    let good = json!([{"name": "c", "image": "i", "ports": [{"containerPort": 80, "name": "http"}],
+    let valid = json!([{"name": "c", "image": "i", "ports": [{"containerPort": 80, "name": "http"}],
         "env": [{"name": "A", "value": "b"}, {"name": "N", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
         "resources": {"requests": {"cpu": "100m"}, "limits": {"cpu": "1", "memory": "1Gi"}},
         "livenessProbe": {"httpGet": {"port": 80}}, "readinessProbe": {"exec": {"command": ["true"]}, "successThreshold": 2},
         "lifecycle": {"preStop": {"sleep": {"seconds": 1}}}}]);
-    assert_eq!(message(created("Pod", pod(good))), "");
+    assert_eq!(message(created("Pod", pod(valid))), "");
     let over = json!([{"name": "c", "image": "i", "resources": {"requests": {"cpu": "2"}, "limits": {"cpu": "1"}}}]);
     assert_eq!(
         message(created("Pod", pod(over))),
@@ -223,14 +223,14 @@ fn workloads() {
 fn services() {
     let service = |spec: Value| json!({"metadata": {"name": "s"}, "spec": spec});
     assert_eq!(fields(created("Service", service(json!({})))), ["spec.ports"]);
-    for good in [
+    for valid in [
         json!({"ports": [{"port": 80}], "selector": {"a": "b"}}),
         json!({"clusterIP": "None"}),
         json!({"type": "ExternalName", "externalName": "example.com"}),
         json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}),
         json!({"ports": [{"port": 53, "name": "u", "protocol": "UDP"}, {"port": 53, "name": "t", "targetPort": "dns"}]}),
     ] {
-        assert_eq!(message(created("Service", service(good))), "");
+        assert_eq!(message(created("Service", service(valid))), "");
     }
     let two = json!({"ports": [{"port": 80}, {"port": 80}]});
     assert_eq!(fields(created("Service", service(two))), ["spec.ports[0].name", "spec.ports[1].name", "spec.ports[1]"]);

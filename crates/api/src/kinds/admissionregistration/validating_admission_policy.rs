@@ -1,6 +1,6 @@
 //! ValidatingAdmissionPolicy: admission checks that are written in CEL.
 use crate::kinds::admissionregistration::webhook_configuration::{
-    FAILURE, MATCH, validate_match_conditions, validate_rule, validate_selectors,
+    FAILURE_POLICIES, MATCH_POLICIES, validate_match_conditions, validate_rule, validate_selectors,
 };
 use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
@@ -44,7 +44,7 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     let (spec, path) = (&value["spec"], "spec");
     let failure = require_text(spec, "failurePolicy", path, errors);
     if !failure.is_empty() {
-        one_of("spec.failurePolicy", failure, &FAILURE, errors);
+        one_of("spec.failurePolicy", failure, &FAILURE_POLICIES, errors);
     }
     if spec["paramKind"].is_object() {
         validate_param_kind(&spec["paramKind"], errors);
@@ -61,11 +61,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     validate_match_conditions(spec, path, errors);
     for (index, variable) in items(spec, "variables").iter().enumerate() {
         let path = format!("spec.variables[{index}]");
-        let own = text(variable, "name");
-        if own.trim().is_empty() {
+        let name = text(variable, "name");
+        if name.trim().is_empty() {
             errors.required(child_path(&path, "name"), "name is not specified");
-        } else if !is_cel_identifier(own) {
-            errors.invalid_text(child_path(&path, "name"), own, "name is not a valid CEL identifier");
+        } else if !is_cel_identifier(name) {
+            errors.invalid_text(child_path(&path, "name"), name, "name is not a valid CEL identifier");
         }
         if text(variable, "expression").trim().is_empty() {
             errors.required(child_path(&path, "expression"), "expression is not specified");
@@ -84,8 +84,8 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     validate_audit_annotations(value, errors);
 }
 
-fn is_cel_identifier(own: &str) -> bool {
-    let mut characters = own.chars();
+fn is_cel_identifier(name: &str) -> bool {
+    let mut characters = name.chars();
     characters.next().is_some_and(|c| c.is_ascii_alphabetic() || c == '_')
         && characters.all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
@@ -140,11 +140,11 @@ fn validate_param_kind(kind: &Value, errors: &mut FieldErrors) {
         }
         _ => errors.invalid_text(field, version, &format!("unexpected GroupVersion string: {version}")),
     }
-    let own = require_text(kind, "kind", path, errors);
-    if !own.is_empty() {
-        for detail in names::label_1035(&own.to_lowercase()) {
+    let name = require_text(kind, "kind", path, errors);
+    if !name.is_empty() {
+        for detail in names::label_1035(&name.to_lowercase()) {
             let detail = format!("may have mixed case, but should otherwise match: {detail}");
-            errors.invalid_text(child_path(path, "kind"), own, &detail);
+            errors.invalid_text(child_path(path, "kind"), name, &detail);
         }
     }
 }
@@ -153,18 +153,18 @@ fn validate_param_kind(kind: &Value, errors: &mut FieldErrors) {
 pub(crate) fn validate_match_resources(matched: &Value, path: &str, errors: &mut FieldErrors) {
     let policy = require_text(matched, "matchPolicy", path, errors);
     if !policy.is_empty() {
-        one_of(&child_path(path, "matchPolicy"), policy, &MATCH, errors);
+        one_of(&child_path(path, "matchPolicy"), policy, &MATCH_POLICIES, errors);
     }
     validate_selectors(matched, path, errors);
     for list in ["resourceRules", "excludeResourceRules"] {
         for (index, rule) in items(matched, list).iter().enumerate() {
             let path = format!("{path}.{list}[{index}]");
             let mut seen = BTreeSet::new();
-            for (index, own) in texts(rule, "resourceNames").into_iter().enumerate() {
+            for (index, name) in texts(rule, "resourceNames").into_iter().enumerate() {
                 let path = format!("{path}.resourceNames[{index}]");
-                invalid_each(&path, own, names::path_segment(own), errors);
-                if !seen.insert(own) {
-                    errors.duplicate(path, &own.into());
+                invalid_each(&path, name, names::path_segment(name), errors);
+                if !seen.insert(name) {
+                    errors.duplicate(path, &name.into());
                 }
             }
             validate_rule(rule, &path, errors);

@@ -55,14 +55,14 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_param_ref(parameters: &Value, errors: &mut FieldErrors) {
-    let (path, own) = ("spec.paramRef", text(parameters, "name"));
-    let both = !own.is_empty() && parameters["selector"].is_object();
-    if !own.is_empty() {
-        invalid_each(&child_path(path, "name"), own, names::path_segment(own), errors);
+    let (path, name) = ("spec.paramRef", text(parameters, "name"));
+    let both = !name.is_empty() && parameters["selector"].is_object();
+    if !name.is_empty() {
+        invalid_each(&child_path(path, "name"), name, names::path_segment(name), errors);
     }
     if parameters["selector"].is_object() {
         labels::validate_selector(&parameters["selector"], &child_path(path, "selector"), errors);
-    } else if own.is_empty() {
+    } else if name.is_empty() {
         errors.required(path, "one of name or selector must be specified");
     }
     if both {

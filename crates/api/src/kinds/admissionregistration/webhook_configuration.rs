@@ -33,9 +33,9 @@ const COLUMNS: &[Column] = &[
 ];
 
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
-pub(crate) const FAILURE: [&str; 2] = ["Fail", "Ignore"];
-pub(crate) const MATCH: [&str; 2] = ["Equivalent", "Exact"];
-const EFFECTS: [&str; 2] = ["None", "NoneOnDryRun"];
+pub(crate) const FAILURE_POLICIES: [&str; 2] = ["Fail", "Ignore"];
+pub(crate) const MATCH_POLICIES: [&str; 2] = ["Equivalent", "Exact"];
+const SIDE_EFFECTS: [&str; 2] = ["None", "NoneOnDryRun"];
 const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const SCOPES: [&str; 3] = ["*", "Cluster", "Namespaced"];
 const CONDITIONS_MAX: usize = 64;
@@ -66,8 +66,8 @@ fn validate(value: &Value, mutating: bool, errors: &mut FieldErrors) {
         let path = format!("webhooks[{index}]");
         validate_webhook(hook, mutating, &path, errors);
         validate_review_versions(hook, &path, errors);
-        let own = text(hook, "name");
-        if !own.is_empty() && !seen.insert(own) {
+        let name = text(hook, "name");
+        if !name.is_empty() && !seen.insert(name) {
             errors.duplicate(format!("{path}.name"), &hook["name"]);
         }
     }
@@ -78,11 +78,12 @@ fn validate_webhook(hook: &Value, mutating: bool, path: &str, errors: &mut Field
     for (index, rule) in items(hook, "rules").iter().enumerate() {
         validate_rule(rule, &format!("{path}.rules[{index}]"), errors);
     }
-    optional_one_of(hook, "failurePolicy", path, &FAILURE, errors);
-    optional_one_of(hook, "matchPolicy", path, &MATCH, errors);
+    optional_one_of(hook, "failurePolicy", path, &FAILURE_POLICIES, errors);
+    optional_one_of(hook, "matchPolicy", path, &MATCH_POLICIES, errors);
     match text(hook, "sideEffects") {
-        "" => errors.required(child_path(path, "sideEffects"), &format!("must specify one of {}", EFFECTS.join(", "))),
-        effects => one_of(&child_path(path, "sideEffects"), effects, &EFFECTS, errors),
+        "" => errors
+            .required(child_path(path, "sideEffects"), &format!("must specify one of {}", SIDE_EFFECTS.join(", "))),
+        effects => one_of(&child_path(path, "sideEffects"), effects, &SIDE_EFFECTS, errors),
     }
     let seconds = &hook["timeoutSeconds"];
     if seconds.as_i64().is_some_and(|seconds| !(1..=30).contains(&seconds)) {
@@ -104,16 +105,16 @@ pub(crate) fn validate_selectors(value: &Value, path: &str, errors: &mut FieldEr
 }
 
 /// Validates a domain name with at least three labels.
-fn validate_fully_qualified_name(own: &str, path: &str, errors: &mut FieldErrors) {
-    if own.is_empty() {
+fn validate_fully_qualified_name(name: &str, path: &str, errors: &mut FieldErrors) {
+    if name.is_empty() {
         errors.required(path, "");
         return;
     }
-    let details = names::subdomain(own);
+    let details = names::subdomain(name);
     if !details.is_empty() {
-        invalid_each(path, own, details, errors);
-    } else if own.split('.').count() < 3 {
-        errors.invalid_text(path, own, "should be a domain with at least three segments separated by dots");
+        invalid_each(path, name, details, errors);
+    } else if name.split('.').count() < 3 {
+        errors.invalid_text(path, name, "should be a domain with at least three segments separated by dots");
     }
 }
 
@@ -170,23 +171,23 @@ fn validate_service(service: &Value, path: &str, errors: &mut FieldErrors) {
             errors.invalid(child_path(path, "port"), &port.into(), detail);
         }
     }
-    let Some(way) = service["path"].as_str() else { return };
+    let Some(entry) = service["path"].as_str() else { return };
     let field = child_path(path, "path");
-    if !way.starts_with('/') {
-        errors.invalid_text(field.as_str(), way, "must start with a '/'");
+    if !entry.starts_with('/') {
+        errors.invalid_text(field.as_str(), entry, "must start with a '/'");
         return;
     }
-    if way == "/" {
+    if entry == "/" {
         return;
     }
-    let steps = way[1..].strip_suffix('/').unwrap_or(&way[1..]);
+    let steps = entry[1..].strip_suffix('/').unwrap_or(&entry[1..]);
     for (index, step) in steps.split('/').enumerate() {
         if step.is_empty() {
-            errors.invalid_text(field.as_str(), way, &format!("segment[{index}] may not be empty"));
+            errors.invalid_text(field.as_str(), entry, &format!("segment[{index}] may not be empty"));
             continue;
         }
         for detail in names::subdomain(step) {
-            errors.invalid_text(field.as_str(), way, &format!("segment[{index}]: {detail}"));
+            errors.invalid_text(field.as_str(), entry, &format!("segment[{index}]: {detail}"));
         }
     }
 }
@@ -299,8 +300,8 @@ pub(crate) fn validate_match_conditions(value: &Value, path: &str, errors: &mut 
             errors.required(child_path(&path, "expression"), "");
         }
         require_name(condition, "name", &path, names::qualified, errors);
-        let own = text(condition, "name");
-        if !own.is_empty() && !seen.insert(own) {
+        let name = text(condition, "name");
+        if !name.is_empty() && !seen.insert(name) {
             errors.duplicate(child_path(&path, "name"), &condition["name"]);
         }
     }

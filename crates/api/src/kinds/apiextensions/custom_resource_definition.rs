@@ -48,7 +48,7 @@ fn establish(request: &AdmissionRequest<'_>, definition: &mut Value) -> Result<(
     copy_field(request.old.unwrap_or(&Value::Null), definition, "status");
     let mut accepted = names::AcceptedNames::default();
     for other in request.cluster.list(&request.kind.resource, None) {
-        accepted.note(definition, &other.value());
+        accepted.add(definition, &other.value());
     }
     names::update_status(definition, &accepted, &request.now.rfc3339());
     Ok(())

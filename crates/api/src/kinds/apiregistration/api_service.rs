@@ -1,4 +1,5 @@
 //! APIService: names the server that serves a group and version.
+use crate::kinds::conditions;
 use crate::kinds::defaults::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
@@ -39,10 +40,10 @@ fn default(spec: &mut Value) {
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let spec = &value["spec"];
     let (group, version) = (text(spec, "group"), text(spec, "version"));
-    let (own, wanted) = (text(&value["metadata"], "name"), format!("{version}.{group}"));
-    if !own.is_empty() && own != wanted {
+    let (name, wanted) = (text(&value["metadata"], "name"), format!("{version}.{group}"));
+    if !name.is_empty() && name != wanted {
         let detail = format!("must be `spec.version+\".\"+spec.group`: {wanted:?}");
-        errors.invalid_text("metadata.name", own, &detail);
+        errors.invalid_text("metadata.name", name, &detail);
     }
     if group.is_empty() && version != "v1" {
         errors.required("spec.group", "only v1 may have an empty group and it better be legacy kube");
@@ -81,7 +82,7 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 }
 
 fn available_cell(service: &Value) -> String {
-    cells::condition(service, "Available")
+    conditions::find(service, "Available")
         .and_then(|condition| cells::scalar(&condition["status"]))
         .unwrap_or_else(|| "Unknown".into())
 }

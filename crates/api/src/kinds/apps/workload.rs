@@ -39,10 +39,10 @@ pub(crate) fn validate_template(spec: &Value, selector: Option<&LabelSelector>, 
 }
 
 pub(crate) fn validate_template_labels(spec: &Value, selector: Option<&LabelSelector>, errors: &mut FieldErrors) {
-    let own = &spec["template"]["metadata"]["labels"];
-    if selector.is_some_and(|selector| !selector.is_empty() && !selector.matches_map(own)) {
+    let template_labels = &spec["template"]["metadata"]["labels"];
+    if selector.is_some_and(|selector| !selector.is_empty() && !selector.matches_map(template_labels)) {
         let detail = "`selector` does not match template `labels`";
-        invalid_formatted("spec.template.metadata.labels", &go_map(own), detail, errors);
+        invalid_formatted("spec.template.metadata.labels", &go_map(template_labels), detail, errors);
     }
 }
 

@@ -119,10 +119,10 @@ fn validate_spec(spec: &Value, min: i64, errors: &mut FieldErrors) {
         let detail = "must specify at least one Object or External metric to support scaling to zero replicas";
         errors.forbidden("spec.metrics", detail);
     }
-    for way in ["scaleUp", "scaleDown"] {
-        let rules = &spec["behavior"][way];
+    for entry in ["scaleUp", "scaleDown"] {
+        let rules = &spec["behavior"][entry];
         if rules.is_object() {
-            validate_scaling_rules(rules, &format!("spec.behavior.{way}"), errors);
+            validate_scaling_rules(rules, &format!("spec.behavior.{entry}"), errors);
         }
     }
 }

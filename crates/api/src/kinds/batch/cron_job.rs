@@ -77,24 +77,24 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         invalid_formatted("spec.jobTemplate.spec.selector", &go_selector(&inner["selector"]), detail, errors);
     }
     if inner["manualSelector"] == true {
-        errors.unknown_word("spec.jobTemplate.spec.manualSelector", &true.into(), &["nil", "false"]);
+        errors.unsupported_unsorted("spec.jobTemplate.spec.manualSelector", &true.into(), &["nil", "false"]);
     }
     not_negative(spec, "spec", &["successfulJobsHistoryLimit", "failedJobsHistoryLimit"], errors);
 }
 
 /// Validates `spec.schedule`.
 fn validate_schedule(spec: &Value, errors: &mut FieldErrors) {
-    let (own, zone) = (text(spec, "schedule"), spec["timeZone"].as_str());
-    if own.is_empty() {
+    let (expression, zone) = (text(spec, "schedule"), spec["timeZone"].as_str());
+    if expression.is_empty() {
         errors.required("spec.schedule", "");
-    } else if own.contains("TZ") {
+    } else if expression.contains("TZ") {
         let detail = match zone {
             Some(_) => "cannot use both timeZone field and TZ or CRON_TZ in schedule",
             None => "cannot use TZ or CRON_TZ in schedule, use timeZone field instead",
         };
-        errors.invalid_text("spec.schedule", own, detail);
-    } else if let Err(detail) = CronSchedule::parse(own) {
-        errors.invalid_text("spec.schedule", own, &detail);
+        errors.invalid_text("spec.schedule", expression, detail);
+    } else if let Err(detail) = CronSchedule::parse(expression) {
+        errors.invalid_text("spec.schedule", expression, &detail);
     }
 }
 
@@ -120,10 +120,10 @@ fn validate_time_zone(spec: &Value, errors: &mut FieldErrors) {
 
 fn validate_create(value: &Value, errors: &mut FieldErrors) {
     validate_time_zone(&value["spec"], errors);
-    let own = text(&value["metadata"], "name");
-    if own.len() > CRON_NAME_BYTES_MAX && names::subdomain(own).is_empty() {
+    let name = text(&value["metadata"], "name");
+    if name.len() > CRON_NAME_BYTES_MAX && names::subdomain(name).is_empty() {
         let detail = format!("must be no more than {CRON_NAME_BYTES_MAX} characters");
-        invalid_each("metadata.name", own, vec![detail], errors);
+        invalid_each("metadata.name", name, vec![detail], errors);
     }
 }
 

@@ -4,13 +4,13 @@ mod status;
 
 use crate::format::age;
 use crate::kinds::apps::workload;
+use crate::kinds::conditions;
 use crate::kinds::core::pod;
 use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy};
 use crate::revision::Millis;
 use crate::selector::LabelSelector;
-use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
     go_map, go_selector, immutable, invalid_formatted, not_negative, number, one_of, text,
@@ -174,13 +174,13 @@ fn validate_indexed(spec: &Value, path: &str, errors: &mut FieldErrors) {
 
 /// The pods' host names must be valid. The selector must be the generated one, unless `manualSelector` is set.
 fn validate_create(value: &Value, errors: &mut FieldErrors) {
-    let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
+    let (spec, name) = (&value["spec"], text(&value["metadata"], "name"));
     let completions = number(spec, "completions");
     if text(spec, "completionMode") == "Indexed" && completions > 0 {
-        let host = format!("{own}-{}", completions - 1);
+        let host = format!("{name}-{}", completions - 1);
         if !names::label(&host).is_empty() {
             let detail = format!("will not able to create pod with invalid DNS label: {host}");
-            errors.invalid_text("metadata.name", own, &detail);
+            errors.invalid_text("metadata.name", name, &detail);
         }
     }
     let selector = &spec["selector"];
@@ -246,15 +246,14 @@ fn without_mutable_fields(template: &Value) -> Value {
 }
 
 fn status_cell(job: &Value) -> String {
-    let ended = [("Complete", "Complete"), ("Failed", "Failed")]
-        .into_iter()
-        .find(|(kind, _)| cells::is_condition_true(job, kind));
+    let ended =
+        [("Complete", "Complete"), ("Failed", "Failed")].into_iter().find(|(kind, _)| conditions::is_true(job, kind));
     match ended {
         Some((_, word)) => word.into(),
         None if !job["metadata"]["deletionTimestamp"].is_null() => "Terminating".into(),
-        None if cells::is_condition_true(job, "Suspended") => "Suspended".into(),
-        None if cells::is_condition_true(job, "FailureTarget") => "FailureTarget".into(),
-        None if cells::is_condition_true(job, "SuccessCriteriaMet") => "SuccessCriteriaMet".into(),
+        None if conditions::is_true(job, "Suspended") => "Suspended".into(),
+        None if conditions::is_true(job, "FailureTarget") => "FailureTarget".into(),
+        None if conditions::is_true(job, "SuccessCriteriaMet") => "SuccessCriteriaMet".into(),
         None => "Running".into(),
     }
 }

@@ -1,6 +1,7 @@
 //! CertificateSigningRequest: asks a signer for an X.509 certificate.
 use crate::admission::request::AdmissionRequest;
 use crate::format::base64;
+use crate::kinds::conditions;
 use crate::kinds::defaults::object_mut;
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy, copy_field};
@@ -115,14 +116,14 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     validate_conditions(&value["status"], errors);
 }
 
-fn validate_signer_name(own: &str, path: &str, errors: &mut FieldErrors) {
-    if own.is_empty() {
+fn validate_signer_name(name: &str, path: &str, errors: &mut FieldErrors) {
+    if name.is_empty() {
         errors.required(path, "");
         return;
     }
-    let [domain, rest] = own.split('/').collect::<Vec<_>>()[..] else {
+    let [domain, rest] = name.split('/').collect::<Vec<_>>()[..] else {
         let detail = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
-        errors.invalid_text(path, own, detail);
+        errors.invalid_text(path, name, detail);
         return;
     };
     if let Some((label, details)) =
@@ -232,7 +233,7 @@ fn validate_certificate(encoded: &str, errors: &mut FieldErrors) {
 fn condition_cell(request: &Value) -> String {
     let mut words: Vec<&str> = Vec::new();
     for kind in ["Approved", "Denied", "Failed"] {
-        if cells::condition(request, kind).is_some() {
+        if conditions::find(request, kind).is_some() {
             words.push(kind);
         }
     }
@@ -296,8 +297,8 @@ fn keep_decisions(old: &Value, new: &mut Value) {
         let mut had = of(old, kind).into_iter();
         let have = conditions_mut(new).into_iter().flatten();
         for condition in have.filter(|condition| condition["type"] == kind) {
-            if let Some(was) = had.next() {
-                *condition = was;
+            if let Some(previous) = had.next() {
+                *condition = previous;
             }
         }
     }
@@ -316,12 +317,13 @@ fn set_condition_times(request: &AdmissionRequest<'_>, new: &mut Value) {
             condition["lastUpdateTime"] = now.clone();
         }
         if condition["lastTransitionTime"].is_null() {
-            let same = known.as_array().into_iter().flatten().find(|was| {
-                was["type"] == condition["type"]
-                    && was["status"] == condition["status"]
-                    && !was["lastTransitionTime"].is_null()
+            let same = known.as_array().into_iter().flatten().find(|previous| {
+                previous["type"] == condition["type"]
+                    && previous["status"] == condition["status"]
+                    && !previous["lastTransitionTime"].is_null()
             });
-            condition["lastTransitionTime"] = same.map_or_else(|| now.clone(), |was| was["lastTransitionTime"].clone());
+            condition["lastTransitionTime"] =
+                same.map_or_else(|| now.clone(), |previous| previous["lastTransitionTime"].clone());
         }
     }
 }

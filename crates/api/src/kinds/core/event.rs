@@ -75,17 +75,17 @@ const IMMUTABLE_FIELDS: [(&str, &str); 12] = [
 /// Validates an event in the format of `kind`.
 fn validate(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
     let event = CONVERSION.storage_form(kind, value);
-    let (own, about) = (text(&event["metadata"], "namespace"), text(&event["involvedObject"], "namespace"));
+    let (namespace, about) = (text(&event["metadata"], "namespace"), text(&event["involvedObject"], "namespace"));
     let mismatch = |errors: &mut FieldErrors| {
         errors.invalid_text("involvedObject.namespace", about, "does not match event.namespace");
     };
     if event["eventTime"].is_null() {
-        let fits = if about.is_empty() { matches!(own, "" | "default") } else { own == about };
+        let fits = if about.is_empty() { matches!(namespace, "" | "default") } else { namespace == about };
         if !fits {
             mismatch(errors);
         }
     } else {
-        if about.is_empty() && !matches!(own, "default" | "kube-system") {
+        if about.is_empty() && !matches!(namespace, "default" | "kube-system") {
             mismatch(errors);
         }
         let reporter = text(&event, "reportingComponent");
@@ -99,7 +99,7 @@ fn validate(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
         }
         validate_length(&event, "message", NOTE_MAX, errors);
     }
-    invalid_each("namespace", own, names::subdomain(own), errors);
+    invalid_each("namespace", namespace, names::subdomain(namespace), errors);
 }
 
 fn validate_length(event: &Value, member: &str, max: usize, errors: &mut FieldErrors) {

@@ -36,9 +36,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     for (index, limit) in items(spec, "limits").iter().enumerate() {
         let (path, kind) = (format!("spec.limits[{index}]"), text(limit, "type"));
         let details = names::qualified(kind);
-        let good = details.is_empty();
+        let valid = details.is_empty();
         invalid_each(&format!("{path}.type"), kind, details, errors);
-        if good && !kind.contains('/') && !matches!(kind, "Pod" | "Container" | "PersistentVolumeClaim") {
+        if valid && !kind.contains('/') && !matches!(kind, "Pod" | "Container" | "PersistentVolumeClaim") {
             let detail = "must be a standard limit type or fully qualified";
             errors.invalid_text(format!("{path}.type"), kind, detail);
         }

@@ -59,14 +59,14 @@ fn default(value: &mut Value) {
 
 /// Validates `spec.finalizers`, which `/finalize` writes.
 fn validate_finalizers(spec: &Value, errors: &mut FieldErrors) {
-    for (index, own) in texts(spec, "finalizers").into_iter().enumerate() {
+    for (index, finalizer) in texts(spec, "finalizers").into_iter().enumerate() {
         let field = format!("spec.finalizers[{index}]");
-        let details = names::qualified(own);
-        let good = details.is_empty();
-        invalid_each(&field, own, details, errors);
-        if good && !own.contains('/') && !matches!(own, "kubernetes" | "orphan" | "foregroundDeletion") {
+        let details = names::qualified(finalizer);
+        let valid = details.is_empty();
+        invalid_each(&field, finalizer, details, errors);
+        if valid && !finalizer.contains('/') && !matches!(finalizer, "kubernetes" | "orphan" | "foregroundDeletion") {
             let detail = "name is neither a standard finalizer name nor is it fully qualified";
-            errors.invalid_text(field, own, detail);
+            errors.invalid_text(field, finalizer, detail);
         }
     }
 }

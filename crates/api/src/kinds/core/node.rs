@@ -1,4 +1,5 @@
 //! Node: a machine that runs pods.
+use crate::kinds::conditions;
 use crate::kinds::defaults::{object_mut, set};
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
@@ -117,16 +118,16 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 
 fn validate_status(status: &Value, errors: &mut FieldErrors) {
     let mut seen: Vec<&Value> = Vec::new();
-    for (index, own) in items(status, "addresses").iter().enumerate() {
-        if seen.contains(&own) {
-            errors.duplicate(format!("status.addresses[{index}]"), own);
+    for (index, address) in items(status, "addresses").iter().enumerate() {
+        if seen.contains(&address) {
+            errors.duplicate(format!("status.addresses[{index}]"), address);
         }
-        seen.push(own);
+        seen.push(address);
     }
     for list in ["capacity", "allocatable"] {
-        for (own, amount) in status[list].as_object().into_iter().flatten() {
-            let path = format!("status.{list}.{own}");
-            resources::validate_quantity(own, amount, &path, errors);
+        for (address, amount) in status[list].as_object().into_iter().flatten() {
+            let path = format!("status.{list}.{address}");
+            resources::validate_quantity(address, amount, &path, errors);
         }
     }
 }
@@ -146,7 +147,7 @@ fn parse_thousandths(amount: &Value) -> i64 {
 }
 
 fn status_cell(node: &Value) -> String {
-    let ready = match cells::condition(node, "Ready").map(|condition| condition["status"] == "True") {
+    let ready = match conditions::find(node, "Ready").map(|condition| condition["status"] == "True") {
         Some(true) => "Ready",
         Some(false) => "NotReady",
         None => "Unknown",

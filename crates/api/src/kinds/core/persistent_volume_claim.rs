@@ -77,13 +77,13 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     optional_name(spec, "volumeAttributesClassName", "spec", names::subdomain, errors);
     validate_volume_mode(spec, errors);
     for source in ["dataSource", "dataSourceRef"].into_iter().filter(|source| spec[*source].is_object()) {
-        let (own, path) = (&spec[source], child_path("spec", source));
-        require_text(own, "name", &path, errors);
-        require_text(own, "kind", &path, errors);
-        let group = text(own, "apiGroup");
-        if group.is_empty() && text(own, "kind") != "PersistentVolumeClaim" {
+        let (reference, path) = (&spec[source], child_path("spec", source));
+        require_text(reference, "name", &path, errors);
+        require_text(reference, "kind", &path, errors);
+        let group = text(reference, "apiGroup");
+        if group.is_empty() && text(reference, "kind") != "PersistentVolumeClaim" {
             let detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
-            errors.invalid_text(path, text(own, "kind"), detail);
+            errors.invalid_text(path, text(reference, "kind"), detail);
         }
     }
 }
@@ -155,11 +155,11 @@ fn is_unset(value: &Value) -> bool {
 }
 
 fn validate_status(status: &Value, errors: &mut FieldErrors) {
-    for (own, amount) in status["capacity"].as_object().into_iter().flatten() {
-        resources::validate_quantity(own, amount, &format!("status.capacity[{own}]"), errors);
+    for (name, amount) in status["capacity"].as_object().into_iter().flatten() {
+        resources::validate_quantity(name, amount, &format!("status.capacity[{name}]"), errors);
     }
-    for (own, amount) in status["allocatedResources"].as_object().into_iter().flatten() {
-        resources::validate_quantity(own, amount, &format!("status.allocatedResources[{own}]"), errors);
+    for (name, amount) in status["allocatedResources"].as_object().into_iter().flatten() {
+        resources::validate_quantity(name, amount, &format!("status.allocatedResources[{name}]"), errors);
     }
 }
 

@@ -109,6 +109,6 @@ fn grace_seconds(pod: &Value, requested: Option<u64>) -> u64 {
     // A StatefulSet reuses the name, so its pod stays until the node has stopped it, unless the client requests 0 seconds.
     let mut owners = pod["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     let minimum = u64::from(owners.any(|owner| owner["kind"] == "StatefulSet" && owner["controller"] == true));
-    let own = pod["spec"]["terminationGracePeriodSeconds"].as_u64().map(|seconds| seconds.max(minimum));
-    requested.or(own).unwrap_or(GRACE_SECONDS_DEFAULT).min(GRACE_SECONDS_MAX)
+    let name = pod["spec"]["terminationGracePeriodSeconds"].as_u64().map(|seconds| seconds.max(minimum));
+    requested.or(name).unwrap_or(GRACE_SECONDS_DEFAULT).min(GRACE_SECONDS_MAX)
 }

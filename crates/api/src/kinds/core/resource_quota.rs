@@ -71,16 +71,16 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     validate_scope_selector(&spec["scopeSelector"], errors);
 }
 
-fn validate_resource_name(own: &str, path: &str, errors: &mut FieldErrors) {
-    let details = names::qualified(own);
-    let known = own.contains('/')
-        || QUOTA_NAMES.contains(&own)
-        || own == "services.loadbalancers"
-        || ["hugepages-", "requests.hugepages-", "limits.hugepages-"].iter().any(|prefix| own.starts_with(prefix));
-    let good = details.is_empty();
-    invalid_each(path, own, details, errors);
-    if good && !known {
-        errors.invalid_text(path, own, "must be a standard resource for quota");
+fn validate_resource_name(name: &str, path: &str, errors: &mut FieldErrors) {
+    let details = names::qualified(name);
+    let known = name.contains('/')
+        || QUOTA_NAMES.contains(&name)
+        || name == "services.loadbalancers"
+        || ["hugepages-", "requests.hugepages-", "limits.hugepages-"].iter().any(|prefix| name.starts_with(prefix));
+    let valid = details.is_empty();
+    invalid_each(path, name, details, errors);
+    if valid && !known {
+        errors.invalid_text(path, name, "must be a standard resource for quota");
     }
 }
 
@@ -150,9 +150,9 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
 /// Formats used and hard amounts as `cpu: 1/2`. The column `limits` shows limits; the other column shows the rest.
 fn usage_cell(value: &Value, column: &str) -> String {
     let hard = value["status"]["hard"].as_object().into_iter().flatten();
-    let own = hard.filter(|(name, _)| name.starts_with("limits.") == (column == "limits"));
+    let in_column = hard.filter(|(name, _)| name.starts_with("limits.") == (column == "limits"));
     let used = &value["status"]["used"];
-    let shown = own.map(|(name, max)| {
+    let shown = in_column.map(|(name, max)| {
         let have = cells::scalar(&used[name.as_str()]).unwrap_or_else(|| "0".into());
         format!("{name}: {have}/{}", cells::scalar(max).unwrap_or_default())
     });

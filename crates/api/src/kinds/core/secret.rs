@@ -103,5 +103,5 @@ fn check_writable(request: &AdmissionRequest<'_>, secret: &Value) -> Result<(), 
     } else if join_token::changes(request.old.unwrap_or(&Value::Null), secret) {
         errors.forbidden("data", "only the cluster writes its join tokens; `rutter token` makes one");
     }
-    errors.refuse(request.kind, request.name)
+    errors.into_result(request.kind, request.name)
 }

@@ -123,9 +123,9 @@ fn external_ip_cell(service: &Value) -> String {
         Some("ExternalName") => cells::scalar(&spec["externalName"]).unwrap_or_default(),
         Some("LoadBalancer") => {
             let ingress = cells::list(&service["status"]["loadBalancer"]["ingress"]).iter();
-            let own =
+            let name =
                 ingress.filter_map(|point| cells::scalar(&point["ip"]).or_else(|| cells::scalar(&point["hostname"])));
-            cells::join(own.chain(external), "<pending>")
+            cells::join(name.chain(external), "<pending>")
         }
         _ => cells::join(external.into_iter(), "<none>"),
     }

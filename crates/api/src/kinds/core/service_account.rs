@@ -55,7 +55,7 @@ pub fn of_pod(pod: &Value) -> &str {
 /// Sets a pod's account name and image pull secrets from `account`, and mounts a token in each container that has no
 /// mount at the token path. `automountServiceAccountToken` of the pod, or else of the account, can disable the mount.
 /// `suffix` is appended to the volume's name.
-pub fn complete(pod: &mut Value, account: &Value, suffix: &str) {
+pub fn apply_to_pod(pod: &mut Value, account: &Value, suffix: &str) {
     let name = of_pod(pod).to_owned();
     let Some(spec) = pod.get_mut("spec").filter(|spec| spec.is_object()) else { return };
     spec["serviceAccountName"] = name.as_str().into();
@@ -119,9 +119,9 @@ mod tests {
     /// Returns the names of the pod's volumes and of each container's mounts.
     fn given(spec: Value, account: &Value) -> (Vec<String>, Vec<Vec<String>>) {
         let mut pod = json!({"metadata": {"name": "p"}, "spec": spec});
-        complete(&mut pod, account, "abcde");
+        apply_to_pod(&mut pod, account, "abcde");
         let once = pod.clone();
-        complete(&mut pod, account, "other");
+        apply_to_pod(&mut pod, account, "other");
         assert_eq!(pod, once, "a complete pod stays as it is");
         let names = |list: &Value, member: &str| -> Vec<String> {
             let items = list.as_array().into_iter().flatten();
@@ -138,9 +138,9 @@ mod tests {
     #[test]
     fn a_token_is_mounted_where_nothing_is() {
         let plain = json!({});
-        let own = "kube-api-access-abcde".to_owned();
+        let name = "kube-api-access-abcde".to_owned();
         let spec = json!({"containers": [{"name": "c"}], "initContainers": [{"name": "i"}], "ephemeralContainers": [{"name": "e"}]});
-        assert_eq!(given(spec, &plain), (vec![own.clone()], vec![vec![own.clone()]; 2]));
+        assert_eq!(given(spec, &plain), (vec![name.clone()], vec![vec![name.clone()]; 2]));
         let taken = json!({"containers": [{"name": "c", "volumeMounts": [{"name": "v", "mountPath": TOKEN_PATH}]}]});
         assert_eq!(given(taken, &plain), (vec![], vec![vec!["v".to_owned()]]));
         let brought = json!({"volumes": [{"name": "kube-api-access-x"}], "containers": [{"name": "c"}]});
@@ -156,11 +156,11 @@ mod tests {
         assert_eq!(given(spec(json!(null)), &refuses).0.len(), 0);
         assert_eq!(given(spec(json!(false)), &json!({})).0.len(), 0);
         let mut pod = json!({"spec": {"serviceAccount": "robot", "containers": []}});
-        complete(&mut pod, &refuses, "x");
+        apply_to_pod(&mut pod, &refuses, "x");
         let want = json!({"serviceAccount": "robot", "serviceAccountName": "robot", "containers": [], "imagePullSecrets": [{"name": "pull"}]});
         assert_eq!(pod["spec"], want);
         let mut pod = json!({"spec": {"imagePullSecrets": [{"name": "own"}]}});
-        complete(&mut pod, &refuses, "x");
+        apply_to_pod(&mut pod, &refuses, "x");
         assert_eq!(pod["spec"]["imagePullSecrets"][0]["name"], "own");
     }
 }

@@ -93,12 +93,12 @@ fn validate_hints(hints: &Value, list: &str, path: &str, errors: &mut FieldError
     }
     let mut seen = BTreeSet::new();
     for (index, hint) in hints.iter().enumerate() {
-        let (path, own) = (format!("{path}[{index}].name"), text(hint, "name"));
-        if !seen.insert(own) {
-            errors.duplicate(path.as_str(), &own.into());
+        let (path, name) = (format!("{path}[{index}].name"), text(hint, "name"));
+        if !seen.insert(name) {
+            errors.duplicate(path.as_str(), &name.into());
         }
-        let details = if list == "forZones" { names::label_value(own) } else { names::subdomain(own) };
-        invalid_each(&path, own, details, errors);
+        let details = if list == "forZones" { names::label_value(name) } else { names::subdomain(name) };
+        invalid_each(&path, name, details, errors);
     }
 }
 
@@ -127,9 +127,9 @@ fn validate_domain(text: &str, path: &str, errors: &mut FieldErrors) {
     }
     let text = text.strip_suffix('.').unwrap_or(text);
     let details = names::subdomain(text);
-    let good = details.is_empty();
+    let valid = details.is_empty();
     invalid_each(path, text, details, errors);
-    if good && !text.contains('.') {
+    if valid && !text.contains('.') {
         errors.invalid_text(path, text, "should be a domain with at least two segments separated by dots");
     }
 }
@@ -142,10 +142,10 @@ fn validate_ports(value: &Value, errors: &mut FieldErrors) {
     }
     let mut seen = BTreeSet::new();
     for (index, port) in ports.iter().enumerate() {
-        let (path, own) = (format!("ports[{index}]"), text(port, "name"));
+        let (path, name) = (format!("ports[{index}]"), text(port, "name"));
         optional_name(port, "name", &path, names::label, errors);
-        if !seen.insert(own) {
-            errors.duplicate(format!("{path}.name"), &own.into());
+        if !seen.insert(name) {
+            errors.duplicate(format!("{path}.name"), &name.into());
         }
         let protocol = require_text(port, "protocol", &path, errors);
         if !protocol.is_empty() {

@@ -49,7 +49,7 @@ fn default(spec: &mut Value) {
 }
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
-    let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
+    let (spec, name) = (&value["spec"], text(&value["metadata"], "name"));
     let (field, precedence) = ("spec.matchingPrecedence", number(spec, "matchingPrecedence"));
     if precedence <= 0 {
         errors.invalid(field, &precedence.into(), "must be a positive value");
@@ -57,7 +57,7 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     if precedence > PRECEDENCE_MAX {
         errors.invalid(field, &precedence.into(), &format!("must not be greater than {PRECEDENCE_MAX}"));
     }
-    if precedence == 1 && own != "exempt" {
+    if precedence == 1 && name != "exempt" {
         let detail = "only the schema named 'exempt' may have matchingPrecedence 1";
         errors.invalid(field, &precedence.into(), detail);
     }
@@ -68,7 +68,7 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     let level = &spec["priorityLevelConfiguration"];
     match text(level, "name") {
         "" => errors.required("spec.priorityLevelConfiguration.name", "must reference a priority level"),
-        own => invalid_each("spec.priorityLevelConfiguration.name", own, names::subdomain(own), errors),
+        name => invalid_each("spec.priorityLevelConfiguration.name", name, names::subdomain(name), errors),
     }
     for (index, rule) in items(spec, "rules").iter().enumerate() {
         validate_rule(rule, &format!("spec.rules[{index}]"), errors);
@@ -115,26 +115,29 @@ fn validate_rule(rule: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_subject(subject: &Value, path: &str, errors: &mut FieldErrors) {
     let kinds = [("ServiceAccount", "serviceAccount"), ("User", "user"), ("Group", "group")];
     let kind = text(subject, "kind");
-    let Some((_, own)) = kinds.iter().find(|(known, _)| *known == kind) else {
+    let Some((_, subject_field)) = kinds.iter().find(|(known, _)| *known == kind) else {
         one_of(&child_path(path, "kind"), kind, &["Group", "ServiceAccount", "User"], errors);
         return;
     };
     let path_of = |member: &str| child_path(path, member);
-    if !subject[*own].is_object() {
-        errors.required(path_of(own), &format!("{own} is required when subject kind is '{kind}'"));
+    if !subject[*subject_field].is_object() {
+        errors.required(path_of(subject_field), &format!("{subject_field} is required when subject kind is '{kind}'"));
     } else if kind == "ServiceAccount" {
-        let account = require_text(&subject[*own], "name", &path_of(own), errors);
+        let account = require_text(&subject[*subject_field], "name", &path_of(subject_field), errors);
         if !account.is_empty() && account != "*" {
-            invalid_each(&format!("{path}.{own}.name"), account, names::subdomain(account), errors);
+            invalid_each(&format!("{path}.{subject_field}.name"), account, names::subdomain(account), errors);
         }
-        match text(&subject[*own], "namespace") {
+        match text(&subject[*subject_field], "namespace") {
             "" => {
-                errors.required(format!("{path}.{own}.namespace"), "must specify namespace for service account");
+                errors.required(
+                    format!("{path}.{subject_field}.namespace"),
+                    "must specify namespace for service account",
+                );
             }
-            space => invalid_each(&format!("{path}.{own}.namespace"), space, names::label(space), errors),
+            space => invalid_each(&format!("{path}.{subject_field}.namespace"), space, names::label(space), errors),
         }
     } else {
-        require_text(&subject[*own], "name", &path_of(own), errors);
+        require_text(&subject[*subject_field], "name", &path_of(subject_field), errors);
     }
     for (other, member) in kinds.iter().filter(|(other, _)| *other != kind) {
         if subject[*member].is_object() {
@@ -184,10 +187,10 @@ fn validate_namespaces(rule: &Value, path: &str, errors: &mut FieldErrors) {
             errors.invalid(field, &rule["namespaces"], detail);
         }
     } else {
-        for (index, own) in list.into_iter().enumerate() {
-            for detail in names::label(own) {
+        for (index, name) in list.into_iter().enumerate() {
+            for detail in names::label(name) {
                 let detail = format!("each member of this list must be '*' or a DNS-1123 label; {detail}");
-                errors.invalid_text(format!("{field}[{index}]"), own, &detail);
+                errors.invalid_text(format!("{field}[{index}]"), name, &detail);
             }
         }
     }

@@ -44,9 +44,9 @@ fn default(spec: &mut Value) {
 }
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
-    let (spec, own) = (&value["spec"], text(&value["metadata"], "name"));
+    let (spec, name) = (&value["spec"], text(&value["metadata"], "name"));
     let kind = text(spec, "type");
-    if (own == "exempt") != (kind == "Exempt") {
+    if (name == "exempt") != (kind == "Exempt") {
         errors.invalid_text("spec.type", kind, "type must be 'Exempt' if and only if name is 'exempt'");
     }
     let (limited, exempt) = (&spec["limited"], &spec["exempt"]);
@@ -72,9 +72,9 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_shares(value: &Value, path: &str, errors: &mut FieldErrors) {
-    let own = number(value, "nominalConcurrencyShares");
-    if own < 0 {
-        errors.invalid(child_path(path, "nominalConcurrencyShares"), &own.into(), "must be a non-negative integer");
+    let shares = number(value, "nominalConcurrencyShares");
+    if shares < 0 {
+        errors.invalid(child_path(path, "nominalConcurrencyShares"), &shares.into(), "must be a non-negative integer");
     }
     let lent = number(value, "lendablePercent");
     if !(0..=100).contains(&lent) {

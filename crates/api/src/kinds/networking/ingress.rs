@@ -54,8 +54,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         if ways.is_object() && items(ways, "paths").is_empty() {
             errors.required(format!("{path}.http.paths"), "");
         }
-        for (index, way) in items(ways, "paths").iter().enumerate() {
-            validate_http_path(way, &format!("{path}.http.paths[{index}]"), errors);
+        for (index, entry) in items(ways, "paths").iter().enumerate() {
+            validate_http_path(entry, &format!("{path}.http.paths[{index}]"), errors);
         }
     }
     for (index, tls) in items(spec, "tls").iter().enumerate() {
@@ -83,34 +83,34 @@ fn validate_host(host: &str, path: &str, errors: &mut FieldErrors) {
     invalid_each(path, host, details, errors);
 }
 
-fn validate_http_path(way: &Value, path: &str, errors: &mut FieldErrors) {
-    let (own, field) = (text(way, "path"), format!("{path}.path"));
-    match text(way, "pathType") {
+fn validate_http_path(entry: &Value, path: &str, errors: &mut FieldErrors) {
+    let (http_path, field) = (text(entry, "path"), format!("{path}.path"));
+    match text(entry, "pathType") {
         "" => {
             errors.required(format!("{path}.pathType"), "pathType must be specified");
             return;
         }
         "Exact" | "Prefix" => {
-            if !own.starts_with('/') {
-                errors.invalid_text(field.as_str(), own, "must be an absolute path");
+            if !http_path.starts_with('/') {
+                errors.invalid_text(field.as_str(), http_path, "must be an absolute path");
             }
-            for bad in BAD_SEQUENCES.into_iter().filter(|bad| own.contains(bad)) {
-                errors.invalid_text(field.as_str(), own, &format!("must not contain '{bad}'"));
+            for bad in BAD_SEQUENCES.into_iter().filter(|bad| http_path.contains(bad)) {
+                errors.invalid_text(field.as_str(), http_path, &format!("must not contain '{bad}'"));
             }
-            for bad in BAD_ENDS.into_iter().filter(|bad| own.ends_with(bad)) {
-                errors.invalid_text(field.as_str(), own, &format!("cannot end with '{bad}'"));
+            for bad in BAD_ENDS.into_iter().filter(|bad| http_path.ends_with(bad)) {
+                errors.invalid_text(field.as_str(), http_path, &format!("cannot end with '{bad}'"));
             }
         }
         "ImplementationSpecific" => {
-            if !own.is_empty() && !own.starts_with('/') {
-                errors.invalid_text(field, own, "must be an absolute path");
+            if !http_path.is_empty() && !http_path.starts_with('/') {
+                errors.invalid_text(field, http_path, "must be an absolute path");
             }
         }
         kind => {
             one_of(&format!("{path}.pathType"), kind, &["Exact", "ImplementationSpecific", "Prefix"], errors);
         }
     }
-    validate_backend(&way["backend"], &format!("{path}.backend"), errors);
+    validate_backend(&entry["backend"], &format!("{path}.backend"), errors);
 }
 
 fn validate_backend(backend: &Value, path: &str, errors: &mut FieldErrors) {
@@ -121,11 +121,11 @@ fn validate_backend(backend: &Value, path: &str, errors: &mut FieldErrors) {
         (false, true) => validate_reference(resource, &format!("{path}.resource"), errors),
         (true, false) => {
             require_name(service, "name", &format!("{path}.service"), names::label_1035, errors);
-            let (own, number) = (text(&service["port"], "name"), number(&service["port"], "number"));
-            if !own.is_empty() && number != 0 {
+            let (name, number) = (text(&service["port"], "name"), number(&service["port"], "number"));
+            if !name.is_empty() && number != 0 {
                 errors.invalid_text(path, "", "cannot set both port name & port number");
-            } else if !own.is_empty() {
-                invalid_each(&format!("{path}.service.port.name"), own, names::port(own), errors);
+            } else if !name.is_empty() {
+                invalid_each(&format!("{path}.service.port.name"), name, names::port(name), errors);
             } else if number != 0 {
                 validate_port_number(&service["port"]["number"], format!("{path}.service.port.number"), errors);
             } else {

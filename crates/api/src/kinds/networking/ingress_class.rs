@@ -39,12 +39,12 @@ fn default(spec: &mut Value) {
 }
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
-    let own = require_text(spec, "controller", "spec", errors);
-    if own.len() > CONTROLLER_BYTES_MAX {
+    let name = require_text(spec, "controller", "spec", errors);
+    if name.len() > CONTROLLER_BYTES_MAX {
         errors.too_long("spec.controller", CONTROLLER_BYTES_MAX);
     }
-    if !own.is_empty() {
-        validate_domain_path(own, "spec.controller", errors);
+    if !name.is_empty() {
+        validate_domain_path(name, "spec.controller", errors);
     }
     let parameters = &spec["parameters"];
     if !parameters.is_object() {
@@ -66,10 +66,10 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 }
 
 /// Validates a domain-prefixed path such as `example.com/path`.
-fn validate_domain_path(own: &str, path: &str, errors: &mut FieldErrors) {
-    let Some((host, rest)) = own.split_once('/').filter(|(host, rest)| !host.is_empty() && !rest.is_empty()) else {
+fn validate_domain_path(name: &str, path: &str, errors: &mut FieldErrors) {
+    let Some((host, rest)) = name.split_once('/').filter(|(host, rest)| !host.is_empty() && !rest.is_empty()) else {
         let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
-        errors.invalid_text(path, own, detail);
+        errors.invalid_text(path, name, detail);
         return;
     };
     invalid_each(path, host, names::subdomain(host), errors);

@@ -67,26 +67,26 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 
 fn validate_port(port: &Value, path: &str, errors: &mut FieldErrors) {
     optional_one_of(port, "protocol", path, &PROTOCOLS, errors);
-    let (own, end) = (&port["port"], &port["endPort"]);
+    let (start, end) = (&port["port"], &port["endPort"]);
     let field = format!("{path}.endPort");
-    match (own, end.as_i64()) {
+    match (start, end.as_i64()) {
         (Value::Null, Some(_)) => errors.invalid(field, end, "may not be specified when `port` is not specified"),
         (Value::Null, None) => {}
         (Value::Number(_), last) => {
-            validate_port_number(own, format!("{path}.port"), errors);
+            validate_port_number(start, format!("{path}.port"), errors);
             if let Some(last) = last {
-                if last < own.as_i64().unwrap_or(0) {
+                if last < start.as_i64().unwrap_or(0) {
                     errors.invalid(field.as_str(), end, "must be greater than or equal to `port`");
                 }
                 validate_port_number(end, field, errors);
             }
         }
-        (own, last) => {
+        (start, last) => {
             if last.is_some() {
                 errors.invalid(field, end, "may not be specified when `port` is non-numeric");
             }
-            let own = own.as_str().unwrap_or_default();
-            invalid_each(&format!("{path}.port"), own, names::port(own), errors);
+            let start = start.as_str().unwrap_or_default();
+            invalid_each(&format!("{path}.port"), start, names::port(start), errors);
         }
     }
 }
@@ -109,12 +109,12 @@ fn validate_peer(peer: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_ip_block(block: &Value, path: &str, errors: &mut FieldErrors) {
-    let own = require_text(block, "cidr", path, errors);
-    if own.is_empty() {
+    let cidr = require_text(block, "cidr", path, errors);
+    if cidr.is_empty() {
         return;
     }
-    let Some((first, bits)) = ip::parse_cidr(own) else {
-        errors.invalid_text(format!("{path}.cidr"), own, ip::INVALID_CIDR);
+    let Some((first, bits)) = ip::parse_cidr(cidr) else {
+        errors.invalid_text(format!("{path}.cidr"), cidr, ip::INVALID_CIDR);
         return;
     };
     for (index, except) in texts(block, "except").into_iter().enumerate() {

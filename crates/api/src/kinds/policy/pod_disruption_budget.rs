@@ -48,10 +48,10 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         errors.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set");
     }
     for member in ["minAvailable", "maxUnavailable"] {
-        let (own, field) = (&spec[member], child_path("spec", member));
-        if own.as_i64().is_some_and(|pods| pods < 0) {
-            errors.invalid(field, own, "must be greater than or equal to 0");
-        } else if let Some(share) = own.as_str() {
+        let (count, field) = (&spec[member], child_path("spec", member));
+        if count.as_i64().is_some_and(|pods| pods < 0) {
+            errors.invalid(field, count, "must be greater than or equal to 0");
+        } else if let Some(share) = count.as_str() {
             match share
                 .strip_suffix('%')
                 .filter(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))

@@ -62,6 +62,6 @@ pub(crate) fn validate_opaque_config(config: &Value, path: &str, errors: &mut Fi
 }
 
 pub(crate) fn validate_driver(value: &Value, path: &str, errors: &mut FieldErrors) {
-    let own = text(value, "driver");
-    validate_driver_name(own, &child_path(path, "driver"), errors);
+    let name = text(value, "driver");
+    validate_driver_name(name, &child_path(path, "driver"), errors);
 }

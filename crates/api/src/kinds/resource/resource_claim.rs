@@ -94,15 +94,15 @@ fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
 /// Validates a list of references to the claim's requests.
 fn validate_request_names(value: &Value, names: &BTreeSet<String>, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
-    for (index, own) in texts(value, "requests").into_iter().enumerate() {
+    for (index, name) in texts(value, "requests").into_iter().enumerate() {
         let path = format!("{path}.requests[{index}]");
-        if !names.contains(own) {
+        if !names.contains(name) {
             let detail = "must be the name of a request in the claim or the name of a request and a subrequest separated \
                        by '/'";
-            errors.invalid_text(path.as_str(), own, detail);
+            errors.invalid_text(path.as_str(), name, detail);
         }
-        if !seen.insert(own) {
-            errors.duplicate(path, &own.into());
+        if !seen.insert(name) {
+            errors.duplicate(path, &name.into());
         }
     }
 }

@@ -68,9 +68,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 
 fn validate_pool(pool: &Value, errors: &mut FieldErrors) {
     let path = "spec.pool";
-    let own = require_text(pool, "name", path, errors);
-    if !own.is_empty() {
-        for part in own.split('/') {
+    let name = require_text(pool, "name", path, errors);
+    if !name.is_empty() {
+        for part in name.split('/') {
             invalid_each("spec.pool.name", part, names::subdomain(part), errors);
         }
     }

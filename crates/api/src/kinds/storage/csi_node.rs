@@ -29,16 +29,16 @@ const NODE_ID_BYTES_MAX: usize = 256;
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, driver) in items(spec, "drivers").iter().enumerate() {
-        let (path, own) = (format!("spec.drivers[{index}]"), text(driver, "name"));
-        validate_driver_name(own, &child_path(&path, "name"), errors);
+        let (path, name) = (format!("spec.drivers[{index}]"), text(driver, "name"));
+        validate_driver_name(name, &child_path(&path, "name"), errors);
         let id = require_text(driver, "nodeID", &path, errors);
         if id.len() > NODE_ID_BYTES_MAX {
             let detail = format!("must be {NODE_ID_BYTES_MAX} characters or less");
             errors.invalid_text(child_path(&path, "nodeID"), id, &detail);
         }
         not_negative(&driver["allocatable"], &child_path(&path, "allocatable"), &["count"], errors);
-        if !seen.insert(own) {
-            errors.duplicate(child_path(&path, "name"), &own.into());
+        if !seen.insert(name) {
+            errors.duplicate(child_path(&path, "name"), &name.into());
         }
         let mut keys = BTreeSet::new();
         for key in texts(driver, "topologyKeys") {

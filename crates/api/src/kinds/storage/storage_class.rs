@@ -74,13 +74,13 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 }
 
 pub(crate) fn validate_provisioner(value: &Value, member: &str, errors: &mut FieldErrors) {
-    let own = require_text(value, member, "", errors).to_lowercase();
-    if !own.is_empty() {
-        invalid_each(member, &own, names::qualified(&own), errors);
+    let name = require_text(value, member, "", errors).to_lowercase();
+    if !name.is_empty() {
+        invalid_each(member, &name, names::qualified(&name), errors);
     }
 }
 
-pub(crate) fn validate_parameters(value: &Value, may_lack: bool, errors: &mut FieldErrors) {
+pub(crate) fn validate_parameters(value: &Value, optional: bool, errors: &mut FieldErrors) {
     let field = "parameters";
     let count = members(value, field).count();
     if count > PARAMETERS_MAX {
@@ -95,7 +95,7 @@ pub(crate) fn validate_parameters(value: &Value, may_lack: bool, errors: &mut Fi
     if bytes > PARAMETERS_BYTES_MAX {
         errors.too_long(field, PARAMETERS_BYTES_MAX);
     }
-    if !may_lack && count == 0 {
+    if !optional && count == 0 {
         errors.required(field, "must contain at least one key/value pair");
     }
 }

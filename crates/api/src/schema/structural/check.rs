@@ -115,7 +115,7 @@ fn report_wrong_type(node: &SchemaNode, value: &Value, path: &str, problems: &mu
 fn check_constraints(limits: &Constraints, value: &Value, path: &str, problems: &mut FieldErrors) {
     if !limits.one_of_values.is_empty() && !limits.one_of_values.iter().any(|known| same(known, value)) {
         let known: Vec<String> = limits.one_of_values.iter().map(plain).collect();
-        problems.unknown_word(path, value, &known.iter().map(String::as_str).collect::<Vec<_>>());
+        problems.unsupported_unsorted(path, value, &known.iter().map(String::as_str).collect::<Vec<_>>());
     }
     match value {
         Value::Number(_) => check_number(limits, value, path, problems),

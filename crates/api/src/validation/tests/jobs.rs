@@ -14,15 +14,15 @@ fn of_cron(job: &Value) -> Value {
 }
 
 /// Validates the spec in a Job and in a CronJob. Returns the errors without the path of the spec.
-fn told(members: Value) -> Vec<String> {
+fn error_messages(members: Value) -> Vec<String> {
     let job = job(members);
     let words = |result: Result<(), super::Status>, prefix: &str| -> Vec<String> {
         let causes = result.err().map(|status| status.causes.clone()).unwrap_or_default();
         causes.into_iter().map(|cause| format!("{}: {}", cause.field.replacen(prefix, "", 1), cause.message)).collect()
     };
-    let own = words(created("Job", job.clone()), "spec.");
-    assert_eq!(own, words(created("CronJob", of_cron(&job)), "spec.jobTemplate.spec."));
-    own
+    let messages = words(created("Job", job.clone()), "spec.");
+    assert_eq!(messages, words(created("CronJob", of_cron(&job)), "spec.jobTemplate.spec."));
+    messages
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn what_a_job_may_say_of_failures() {
         ),
     ];
     for (members, wanted) in rows {
-        assert_eq!(told(members.clone()), wanted, "{members}");
+        assert_eq!(error_messages(members.clone()), wanted, "{members}");
     }
     let mut policy = job(codes(json!({"operator": "In", "values": [1]})));
     policy["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into();
@@ -169,7 +169,7 @@ fn what_a_job_may_say_of_success_and_its_manager() {
         ),
     ];
     for (members, wanted) in rows {
-        assert_eq!(told(members.clone()), wanted, "{members}");
+        assert_eq!(error_messages(members.clone()), wanted, "{members}");
     }
 }
 
@@ -213,8 +213,8 @@ fn shares_of_rolling_updates() {
             one["spec"].as_object_mut().expect("a spec").remove("replicas");
         }
         one["spec"][strategy] = json!({"type": "RollingUpdate", "rollingUpdate": rolling});
-        let told = message(created(of, one));
-        told.split_once("is invalid: ").map(|(_, why)| why.to_owned()).unwrap_or_default()
+        let messages = message(created(of, one));
+        messages.split_once("is invalid: ").map(|(_, detail)| detail.to_owned()).unwrap_or_default()
     };
     for (of, rolling, wanted) in [
         ("Deployment", json!({"maxUnavailable": "100%", "maxSurge": "300%"}), ""),

@@ -18,11 +18,11 @@ fn put(object: &Value, place: &str, value: &Value) -> Value {
 }
 
 fn check(rows: Vec<Row>) {
-    for (kind, good, bad) in rows {
-        assert_eq!(message(created(kind, good.clone())), "", "{kind}");
-        assert_eq!(message(changed(kind, &good, &good)), "", "{kind}: no change");
+    for (kind, valid, bad) in rows {
+        assert_eq!(message(created(kind, valid.clone())), "", "{kind}");
+        assert_eq!(message(changed(kind, &valid, &valid)), "", "{kind}: no change");
         for (place, value, wanted) in bad {
-            let found = fields(created(kind, put(&good, place, &value)));
+            let found = fields(created(kind, put(&valid, place, &value)));
             assert_eq!(found, wanted, "{kind} {place} {value}");
         }
     }
@@ -491,9 +491,9 @@ fn what_stays() {
             "spec.scopes: Invalid value: [\"BestEffort\"]: field is immutable",
         ),
     ];
-    for (kind, good, place, value, wanted) in rows {
-        let told = message(changed(kind, &good, &put(&good, place, &value)));
-        assert!(told.ends_with(wanted), "{kind}: {told}");
+    for (kind, valid, place, value, wanted) in rows {
+        let messages = message(changed(kind, &valid, &put(&valid, place, &value)));
+        assert!(messages.ends_with(wanted), "{kind}: {messages}");
     }
     let both = json!({"metadata": {"name": "c"}, "spec": {"cidrs": ["10.0.0.0/24", "2001:db8::/64"]}});
     let one = json!({"metadata": {"name": "c"}, "spec": {"cidrs": ["10.0.0.0/24"]}});

@@ -187,16 +187,18 @@ fn a_resize_changes_amounts() {
         ),
     ];
     for (new, wanted) in table {
-        let told = message(through("resize", &old, &new));
-        assert!(told.contains(wanted) && told.is_empty() == wanted.is_empty(), "{wanted}: {told}");
+        let messages = message(through("resize", &old, &new));
+        assert!(messages.contains(wanted) && messages.is_empty() == wanted.is_empty(), "{wanted}: {messages}");
     }
 }
 
 #[test]
 fn what_variables_and_files_may_hold_of_a_pod() {
-    let told = |variable: Value| {
-        let told = message(created("Pod", pod(json!({}), json!({"env": [variable]}))));
-        told.split_once("is invalid: ").map(|(_, why)| why.replace("spec.containers[0].env[0].valueFrom", "FROM"))
+    let messages = |variable: Value| {
+        let messages = message(created("Pod", pod(json!({}), json!({"env": [variable]}))));
+        messages
+            .split_once("is invalid: ")
+            .map(|(_, detail)| detail.replace("spec.containers[0].env[0].valueFrom", "FROM"))
     };
     let of = |path: &str| json!({"name": "V", "valueFrom": {"fieldRef": {"fieldPath": path}}});
     for (variable, want) in [
@@ -236,7 +238,7 @@ fn what_variables_and_files_may_hold_of_a_pod() {
             ),
         ),
     ] {
-        assert_eq!(told(variable.clone()).as_deref(), want, "{variable}");
+        assert_eq!(messages(variable.clone()).as_deref(), want, "{variable}");
     }
     let mut files = pod(json!({}), json!({}));
     files["spec"]["volumes"] =

@@ -29,13 +29,13 @@ impl Approval {
 }
 
 #[must_use]
-pub fn protected(group: &str) -> bool {
-    PROTECTED.iter().any(|own| group.strip_suffix(own).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+pub fn is_protected(group: &str) -> bool {
+    PROTECTED.iter().any(|domain| group.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
 }
 
 /// Returns the approval state of a definition and Kubernetes' message for it.
 #[must_use]
-pub fn of(definition: &Value) -> (Approval, String) {
+pub fn state(definition: &Value) -> (Approval, String) {
     let said = definition["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or_default();
     let address = said.split_once("://").is_some_and(|(scheme, rest)| {
         let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -49,7 +49,7 @@ pub fn of(definition: &Value) -> (Approval, String) {
         (Approval::Approved, format!("approved in {said}"))
     } else {
         let either = "with either a URL or a reason starting with \"unapproved\"";
-        let why = format!("protected groups must have approval annotation {ANNOTATION:?} {either}, {SEE}");
-        (Approval::Invalid, why)
+        let detail = format!("protected groups must have approval annotation {ANNOTATION:?} {either}, {SEE}");
+        (Approval::Invalid, detail)
     }
 }

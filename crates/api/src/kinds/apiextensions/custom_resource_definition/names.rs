@@ -33,7 +33,7 @@ pub struct AcceptedNames {
 
 impl AcceptedNames {
     /// Adds the accepted names of `other`, if it is another definition of the same group.
-    pub fn note(&mut self, definition: &Value, other: &Value) {
+    pub fn add(&mut self, definition: &Value, other: &Value) {
         let same = definition["metadata"]["name"] == other["metadata"]["name"];
         if same || definition["spec"]["group"] != other["spec"]["group"] {
             return;
@@ -48,7 +48,7 @@ impl AcceptedNames {
 
 /// Updates the accepted names, conditions and stored versions. Names in `taken` are not accepted.
 pub fn update_status(definition: &mut Value, taken: &AcceptedNames, now: &str) {
-    let (names, conflict) = names(definition, taken);
+    let (names, conflict) = accept_names(definition, taken);
     let served = established(definition);
     definition["status"]["acceptedNames"] = names;
     match &conflict {
@@ -64,12 +64,12 @@ pub fn update_status(definition: &mut Value, taken: &AcceptedNames, now: &str) {
             Some(_) => set(definition, "Established", false, "NotAccepted", "not all names are accepted", now),
         }
     }
-    if approval::protected(definition["spec"]["group"].as_str().unwrap_or_default()) {
-        let (state, message) = approval::of(definition);
+    if approval::is_protected(definition["spec"]["group"].as_str().unwrap_or_default()) {
+        let (state, message) = approval::state(definition);
         let fine = state == approval::Approval::Approved;
         set(definition, "KubernetesAPIApprovalPolicyConformant", fine, state.reason(), &message, now);
     }
-    stored(definition);
+    record_storage_version(definition);
 }
 
 /// Sets the condition `Terminating`. The definition is removed after its custom objects.
@@ -79,7 +79,7 @@ pub fn terminate(definition: &mut Value, now: &str) {
 }
 
 /// Returns the accepted names, and the reason and message of the last conflict.
-fn names(definition: &Value, taken: &AcceptedNames) -> (Value, Option<(&'static str, String)>) {
+fn accept_names(definition: &Value, taken: &AcceptedNames) -> (Value, Option<(&'static str, String)>) {
     let (wanted, had) = (&definition["spec"]["names"], &definition["status"]["acceptedNames"]);
     let mut names = had.as_object().cloned().unwrap_or_default();
     let mut conflict = None;
@@ -153,7 +153,7 @@ fn set(definition: &mut Value, kind: &str, holds: bool, reason: &str, message: &
 }
 
 /// Adds the storage version to `status.storedVersions`.
-fn stored(definition: &mut Value) {
+fn record_storage_version(definition: &mut Value) {
     let versions = definition["spec"]["versions"].as_array().into_iter().flatten();
     let Some(name) = versions.clone().find(|version| version["storage"] == true).map(|version| version["name"].clone())
     else {
@@ -197,11 +197,11 @@ mod tests {
             (boats("ships", "BoatList", &[]), "False KindConflict \"BoatList\" is already in use"),
         ] {
             let mut taken = AcceptedNames::default();
-            taken.note(&other, &first);
+            taken.add(&other, &first);
             update_status(&mut other, &taken, "t2");
             // Only the last of several conflicts is reported.
-            let told = said(&other, "NamesAccepted");
-            assert!(told == reason, "{told} {reason}");
+            let messages = said(&other, "NamesAccepted");
+            assert!(messages == reason, "{messages} {reason}");
             assert_eq!(said(&other, "Established"), "False NotAccepted not all names are accepted");
             update_status(&mut other, &none, "t3");
             assert!(established(&other) && accepted(&other), "{other}");
@@ -210,7 +210,7 @@ mod tests {
         let mut second = boats("ships", "Ship", &[]);
         update_status(&mut second, &none, "t1");
         second["spec"]["names"]["shortNames"] = json!(["bt"]);
-        none.note(&second, &first);
+        none.add(&second, &first);
         update_status(&mut second, &none, "t2");
         assert!(established(&second) && !accepted(&second));
         assert_eq!(second["status"]["acceptedNames"]["shortNames"], json!([]));

@@ -46,9 +46,9 @@ pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
 /// The CRD's name is the storage resource of its objects, so it must not collide with another resource.
 fn validate_object_name(value: &Value, errors: &mut FieldErrors) {
     let (group, plural) = (text(&value["spec"], "group"), text(&value["spec"]["names"], "plural"));
-    let own = text(&value["metadata"], "name");
-    if own != format!("{plural}.{group}") {
-        errors.invalid_text("metadata.name", own, "must be spec.names.plural+\".\"+spec.group");
+    let name = text(&value["metadata"], "name");
+    if name != format!("{plural}.{group}") {
+        errors.invalid_text("metadata.name", name, "must be spec.names.plural+\".\"+spec.group");
     }
     let resource = qualified(group, plural);
     if RESERVED.contains(&resource.as_str()) || builtin().iter().any(|kind| *kind.resource == *resource) {
@@ -66,9 +66,9 @@ fn validate_versions(spec: &Value, errors: &mut FieldErrors) {
         }
     }
     for (index, one) in versions.iter().enumerate() {
-        let (own, path) = (text(one, "name"), format!("spec.versions[{index}]"));
-        validate_label(&format!("{path}.name"), own, errors);
-        unique &= seen.insert(own);
+        let (name, path) = (text(one, "name"), format!("spec.versions[{index}]"));
+        validate_label(&format!("{path}.name"), name, errors);
+        unique &= seen.insert(name);
         version::validate(one, &path, errors);
     }
     let names = || versions.iter().map(|version| version["name"].clone()).collect();
@@ -80,38 +80,38 @@ fn validate_versions(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-fn validate_label(path: &str, own: &str, errors: &mut FieldErrors) {
-    let details = names::label_1035(own);
+fn validate_label(path: &str, name: &str, errors: &mut FieldErrors) {
+    let details = names::label_1035(name);
     if !details.is_empty() {
-        errors.invalid_text(path, own, &details.join(","));
+        errors.invalid_text(path, name, &details.join(","));
     }
 }
 
 fn validate_names(names: &Value, path: &str, errors: &mut FieldErrors) {
     for member in ["plural", "singular", "kind", "listKind"] {
-        let (path, own) = (format!("{path}.{member}"), text(names, member));
-        if own.is_empty() {
+        let (path, name) = (format!("{path}.{member}"), text(names, member));
+        if name.is_empty() {
             continue;
         }
         if !member.ends_with("ind") {
-            validate_label(&path, own, errors);
+            validate_label(&path, name, errors);
             continue;
         }
-        let details = names::label_1035(&own.to_lowercase());
+        let details = names::label_1035(&name.to_lowercase());
         if !details.is_empty() {
             let detail = format!("may have mixed case, but should otherwise match: {}", details.join(","));
-            errors.invalid_text(path, own, &detail);
+            errors.invalid_text(path, name, &detail);
         }
     }
-    for (index, own) in items(names, "shortNames").iter().enumerate() {
-        validate_label(&format!("{path}.shortNames[{index}]"), own.as_str().unwrap_or_default(), errors);
+    for (index, name) in items(names, "shortNames").iter().enumerate() {
+        validate_label(&format!("{path}.shortNames[{index}]"), name.as_str().unwrap_or_default(), errors);
     }
     let kind = text(names, "kind");
     if !kind.is_empty() && kind == text(names, "listKind") {
         errors.invalid_text(format!("{path}.listKind"), kind, "kind and listKind may not be the same");
     }
-    for (index, own) in items(names, "categories").iter().enumerate() {
-        validate_label(&format!("{path}.categories[{index}]"), own.as_str().unwrap_or_default(), errors);
+    for (index, name) in items(names, "categories").iter().enumerate() {
+        validate_label(&format!("{path}.categories[{index}]"), name.as_str().unwrap_or_default(), errors);
     }
 }
 
@@ -127,14 +127,14 @@ fn validate_stored_versions(value: &Value, errors: &mut FieldErrors) {
         let detail = format!("must have the storage version {}", text(missing, "name"));
         errors.invalid(path, &list, &detail);
     }
-    for (index, own) in stored.iter().enumerate() {
-        if versions.iter().all(|version| version["name"] != *own) {
-            let own = own.as_str().unwrap_or_default();
+    for (index, stored_version) in stored.iter().enumerate() {
+        if versions.iter().all(|version| version["name"] != *stored_version) {
+            let stored_version = stored_version.as_str().unwrap_or_default();
             let detail = format!(
-                "missing from spec.versions; {own} was previously a storage version, and must remain in spec.versions until a \
-                 storage migration ensures no data remains persisted in {own} and removes {own} from status.storedVersions"
+                "missing from spec.versions; {stored_version} was previously a storage version, and must remain in spec.versions until a \
+                 storage migration ensures no data remains persisted in {stored_version} and removes {stored_version} from status.storedVersions"
             );
-            errors.invalid_text(format!("{path}[{index}]"), own, &detail);
+            errors.invalid_text(format!("{path}[{index}]"), stored_version, &detail);
         }
     }
 }
@@ -144,12 +144,12 @@ pub(crate) fn validate_create(value: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_approval(value: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
-    if !approval::protected(text(&value["spec"], "group")) {
+    if !approval::is_protected(text(&value["spec"], "group")) {
         return;
     }
-    let (state, detail) = approval::of(value);
+    let (state, detail) = approval::state(value);
     // An update that leaves the approval state unchanged is allowed.
-    if old.is_some_and(|old| approval::of(old).0 == state) {
+    if old.is_some_and(|old| approval::state(old).0 == state) {
         return;
     }
     let path = format!("metadata.annotations[{}]", approval::ANNOTATION);

@@ -49,20 +49,20 @@ fn validate_scale(scale: &Value, path: &str, errors: &mut FieldErrors) {
         return;
     }
     for (member, below) in [("specReplicasPath", ".spec"), ("statusReplicasPath", ".status")] {
-        let (at, own) = (format!("{path}.{member}"), text(scale, member));
-        if own.is_empty() {
+        let (at, json_path) = (format!("{path}.{member}"), text(scale, member));
+        if json_path.is_empty() {
             errors.required(at, "");
-        } else if validate_simple_json_path(own, &at, errors) && !own.starts_with(&format!("{below}.")) {
-            errors.invalid_text(at, own, &format!("should be a json path under {below}"));
+        } else if validate_simple_json_path(json_path, &at, errors) && !json_path.starts_with(&format!("{below}.")) {
+            errors.invalid_text(at, json_path, &format!("should be a json path under {below}"));
         }
     }
-    let (at, own) = (format!("{path}.labelSelectorPath"), text(scale, "labelSelectorPath"));
-    if !own.is_empty()
-        && validate_simple_json_path(own, &at, errors)
-        && !own.starts_with(".spec.")
-        && !own.starts_with(".status.")
+    let (at, json_path) = (format!("{path}.labelSelectorPath"), text(scale, "labelSelectorPath"));
+    if !json_path.is_empty()
+        && validate_simple_json_path(json_path, &at, errors)
+        && !json_path.starts_with(".spec.")
+        && !json_path.starts_with(".status.")
     {
-        errors.invalid_text(at, own, "should be a json path under either .spec or .status");
+        errors.invalid_text(at, json_path, "should be a json path under either .spec or .status");
     }
 }
 
@@ -88,40 +88,40 @@ fn validate_column(column: &Value, path: &str, errors: &mut FieldErrors) {
         let detail = format!("must be one of {}", COLUMN_FORMATS.join(","));
         errors.invalid_text(format!("{path}.format"), format, &detail);
     }
-    let own = text(column, "jsonPath");
-    if own.is_empty() {
+    let json_path = text(column, "jsonPath");
+    if json_path.is_empty() {
         errors.required(format!("{path}.JSONPath"), "");
     } else {
-        validate_simple_json_path(own, &format!("{path}.JSONPath"), errors);
+        validate_simple_json_path(json_path, &format!("{path}.JSONPath"), errors);
     }
 }
 
 fn validate_selectable_fields(version: &Value, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, field) in items(version, "selectableFields").iter().enumerate() {
-        let (index, own) = (format!("{path}[{index}].jsonPath"), text(field, "jsonPath"));
-        if own.is_empty() {
-            errors.required(index, "");
+        let (field_path, json_path) = (format!("{path}[{index}].jsonPath"), text(field, "jsonPath"));
+        if json_path.is_empty() {
+            errors.required(field_path, "");
             continue;
         }
-        let found = own.strip_prefix('.').and_then(|names| {
+        let found = json_path.strip_prefix('.').and_then(|names| {
             let schema = Some(&version["schema"]["openAPIV3Schema"]);
             names.split('.').fold(schema, |schema, name| schema?.get("properties")?.get(name))
         });
         let Some(found) = found else {
-            errors.invalid_text(index, own, "is an invalid path: does not refer to a valid field");
+            errors.invalid_text(field_path, json_path, "is an invalid path: does not refer to a valid field");
             continue;
         };
-        if own == ".metadata" || own.starts_with(".metadata.") {
-            errors.invalid_text(index.as_str(), own, "must not point to fields in metadata");
+        if json_path == ".metadata" || json_path.starts_with(".metadata.") {
+            errors.invalid_text(field_path.as_str(), json_path, "must not point to fields in metadata");
         }
         if !matches!(text(found, "type"), "string" | "boolean" | "integer") {
             let detail = "must point to a field of type string, boolean or integer. Enum string fields and strings with formats are \
                        allowed.";
-            errors.invalid_text(index.as_str(), own, detail);
+            errors.invalid_text(field_path.as_str(), json_path, detail);
         }
-        if !seen.insert(own) {
-            errors.duplicate(index, &own.into());
+        if !seen.insert(json_path) {
+            errors.duplicate(field_path, &json_path.into());
         }
     }
     if seen.len() as u64 > SELECTABLE_MAX {

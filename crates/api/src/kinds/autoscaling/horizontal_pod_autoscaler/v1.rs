@@ -51,12 +51,12 @@ fn to_v1(mut value: Value) -> Value {
 }
 
 fn to_v2(mut value: Value) -> Value {
-    let own = take(&mut value, "spec", TARGET_UTILIZATION);
+    let utilization = take(&mut value, "spec", TARGET_UTILIZATION);
     let noted = take_annotation(&mut value, METRICS);
     let mut metrics: Vec<Value> =
         noted.as_array().into_iter().flatten().map(|metric| convert_metric(metric, source_to_v2)).collect();
-    if own.is_number() {
-        metrics.push(cpu_metric(&own));
+    if utilization.is_number() {
+        metrics.push(cpu_metric(&utilization));
     }
     if metrics.is_empty() {
         metrics.push(cpu_metric(&DEFAULT_UTILIZATION.into()));
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_nothing_scales_by_the_processor() {
+    fn the_default_metric_is_cpu_utilization() {
         let old = json!({"apiVersion": "autoscaling/v1", "metadata": {"name": "h"}, "spec": {"maxReplicas": 3}});
         let new = to_v2(old);
         assert_eq!(new["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"], 80);

@@ -11,7 +11,7 @@ const DAY: u64 = 24 * 60 * MINUTE;
 const DAYS_MAX: u64 = 8 * 366;
 const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
-const NAMED: [(&str, &str); 7] = [
+const DESCRIPTORS: [(&str, &str); 7] = [
     ("@yearly", "0 0 1 1 *"),
     ("@annually", "0 0 1 1 *"),
     ("@monthly", "0 0 1 * *"),
@@ -25,20 +25,20 @@ const EVERY: &str = "@every ";
 /// A parsed schedule and its time zone.
 #[derive(Clone, Debug)]
 pub struct CronSchedule {
-    when: When,
+    when: Recurrence,
     zone: TimeZone,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum When {
+enum Recurrence {
     /// Milliseconds, whole seconds.
     Every(u64),
-    At(Fields),
+    At(CronFields),
 }
 
 /// Each field as a set of bits.
 #[derive(Clone, Copy, Debug)]
-struct Fields {
+struct CronFields {
     minutes: u64,
     hours: u64,
     days: u64,
@@ -62,17 +62,17 @@ impl CronSchedule {
     pub fn parse(text: &str) -> Result<Self, String> {
         let when = if let Some(every) = text.strip_prefix(EVERY) {
             let nanos =
-                duration::nanos(every).map_err(|why| format!("failed to parse duration {text}: time: {why}"))?;
+                duration::nanos(every).map_err(|detail| format!("failed to parse duration {text}: time: {detail}"))?;
             let seconds = u64::try_from(nanos).unwrap_or(0) / 1_000_000_000;
-            When::Every(seconds.max(1) * 1_000)
+            Recurrence::Every(seconds.max(1) * 1_000)
         } else {
-            When::At(Fields::parse(text)?)
+            Recurrence::At(CronFields::parse(text)?)
         };
         Ok(Self { when, zone: TimeZone::UTC })
     }
 
     #[must_use]
-    pub fn of(self, zone: TimeZone) -> Self {
+    pub fn in_zone(self, zone: TimeZone) -> Self {
         Self { zone, ..self }
     }
 
@@ -80,14 +80,14 @@ impl CronSchedule {
     #[must_use]
     pub fn next(&self, since: Millis, now: Millis) -> Option<Millis> {
         match &self.when {
-            When::Every(each) => {
-                let gone = now.0.saturating_sub(since.0) / each;
-                Some(Millis(since.0.saturating_add((gone + 1).saturating_mul(*each))))
+            Recurrence::Every(each) => {
+                let removed = now.0.saturating_sub(since.0) / each;
+                Some(Millis(since.0.saturating_add((removed + 1).saturating_mul(*each))))
             }
-            When::At(fields) => {
-                let first = self.local(now) / DAY;
-                let days = (first..first + DAYS_MAX).filter(|day| fields.on(*day));
-                days.flat_map(|day| self.of_day(fields, day)).find(|due| *due > now)
+            Recurrence::At(fields) => {
+                let first = self.to_local(now) / DAY;
+                let days = (first..first + DAYS_MAX).filter(|day| fields.matches_day(*day));
+                days.flat_map(|day| self.times_on_day(fields, day)).find(|due| *due > now)
             }
         }
     }
@@ -96,12 +96,12 @@ impl CronSchedule {
     #[must_use]
     pub fn last(&self, since: Millis, now: Millis) -> Option<Millis> {
         let due = match &self.when {
-            When::Every(each) => Some(Millis(since.0 + now.0.saturating_sub(since.0) / each * each)),
-            When::At(fields) => {
-                let last = self.local(now) / DAY;
-                let first = (self.local(since) / DAY).max(last.saturating_sub(DAYS_MAX));
-                let days = (first..=last).rev().filter(|day| fields.on(*day));
-                days.flat_map(|day| self.of_day(fields, day).into_iter().rev()).find(|due| *due <= now)
+            Recurrence::Every(each) => Some(Millis(since.0 + now.0.saturating_sub(since.0) / each * each)),
+            Recurrence::At(fields) => {
+                let last = self.to_local(now) / DAY;
+                let first = (self.to_local(since) / DAY).max(last.saturating_sub(DAYS_MAX));
+                let days = (first..=last).rev().filter(|day| fields.matches_day(*day));
+                days.flat_map(|day| self.times_on_day(fields, day).into_iter().rev()).find(|due| *due <= now)
             }
         };
         due.filter(|due| *due > since)
@@ -109,9 +109,9 @@ impl CronSchedule {
 
     /// Formats a time as RFC 3339 in the schedule's zone.
     #[must_use]
-    pub fn shown(&self, moment: Millis) -> String {
+    pub fn format_local(&self, moment: Millis) -> String {
         let (offset, utc) = (self.offset(moment), moment.rfc3339());
-        let shown = Millis(self.local(moment)).rfc3339();
+        let shown = Millis(self.to_local(moment)).rfc3339();
         match shown.strip_suffix('Z') {
             Some(shown) if self.zone != TimeZone::UTC && offset != 0 => {
                 let (sign, minutes) = (if offset < 0 { '-' } else { '+' }, offset.unsigned_abs() / 60);
@@ -128,20 +128,20 @@ impl CronSchedule {
     }
 
     /// Returns the local time, as milliseconds since local 1970-01-01.
-    fn local(&self, moment: Millis) -> u64 {
+    fn to_local(&self, moment: Millis) -> u64 {
         moment.0.saturating_add_signed(self.offset(moment) * 1_000)
     }
 
     /// Returns the runs on a local day, in order. At daylight saving changes, a skipped hour has no runs and a repeated
     /// hour has each run twice.
-    fn of_day(&self, fields: &Fields, day: u64) -> Vec<Millis> {
-        let mut due: Vec<_> = fields.of_day(day).flat_map(|minute| self.moments(minute * MINUTE)).collect();
+    fn times_on_day(&self, fields: &CronFields, day: u64) -> Vec<Millis> {
+        let mut due: Vec<_> = fields.times_on_day(day).flat_map(|minute| self.resolve_local(minute * MINUTE)).collect();
         due.sort_unstable();
         due
     }
 
     /// Returns the zero, one or two instants that have this local time.
-    fn moments(&self, local: u64) -> impl Iterator<Item = Millis> + use<> {
+    fn resolve_local(&self, local: u64) -> impl Iterator<Item = Millis> + use<> {
         let shown = i64::try_from(local).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok());
         let shown = shown.map(|stamp| self.zone.to_ambiguous_timestamp(Offset::UTC.to_datetime(stamp)).offset());
         let offsets = match shown {
@@ -154,9 +154,9 @@ impl CronSchedule {
     }
 }
 
-impl Fields {
+impl CronFields {
     fn parse(text: &str) -> Result<Self, String> {
-        let meant = NAMED.iter().find(|(name, _)| *name == text).map_or(text, |(_, meant)| meant);
+        let meant = DESCRIPTORS.iter().find(|(name, _)| *name == text).map_or(text, |(_, meant)| meant);
         if meant.starts_with('@') {
             return Err(format!("unrecognized descriptor: {meant}"));
         }
@@ -166,38 +166,40 @@ impl Fields {
         };
         let restricted = |field: &str| !matches!(field, "*" | "?" | "*/1");
         Ok(Self {
-            minutes: set(minutes, 0, 59, &[])?,
-            hours: set(hours, 0, 23, &[])?,
-            days: set(days, 1, 31, &[])?,
-            months: set(months, 1, 12, &MONTHS)?,
-            weekdays: set(weekdays, 0, 6, &DAYS)?,
+            minutes: parse_field(minutes, 0, 59, &[])?,
+            hours: parse_field(hours, 0, 23, &[])?,
+            days: parse_field(days, 1, 31, &[])?,
+            months: parse_field(months, 1, 12, &MONTHS)?,
+            weekdays: parse_field(weekdays, 0, 6, &DAYS)?,
             either: restricted(days) && restricted(weekdays),
         })
     }
 
-    fn on(&self, day: u64) -> bool {
+    fn matches_day(&self, day: u64) -> bool {
         let (_, month, of_month) = civil(day);
         // 1 January 1970 was a Thursday.
-        let (days, weekdays) = (has(self.days, of_month), has(self.weekdays, (day + 4) % 7));
-        has(self.months, month) && if self.either { days || weekdays } else { days && weekdays }
+        let (days, weekdays) = (has_bit(self.days, of_month), has_bit(self.weekdays, (day + 4) % 7));
+        has_bit(self.months, month) && if self.either { days || weekdays } else { days && weekdays }
     }
 
     /// Returns the runs on `day`, as minutes since 1970.
-    fn of_day(&self, day: u64) -> impl Iterator<Item = u64> + use<> {
+    fn times_on_day(&self, day: u64) -> impl Iterator<Item = u64> + use<> {
         let (hours, minutes) = (self.hours, self.minutes);
-        (0..24 * 60).filter(move |at| has(hours, at / 60) && has(minutes, at % 60)).map(move |at| day * 24 * 60 + at)
+        (0..24 * 60)
+            .filter(move |at| has_bit(hours, at / 60) && has_bit(minutes, at % 60))
+            .map(move |at| day * 24 * 60 + at)
     }
 }
 
-fn has(set: u64, bit: u64) -> bool {
+fn has_bit(set: u64, bit: u64) -> bool {
     set >> bit & 1 == 1
 }
 
 /// The numbers that a field names: `*`, `5`, `1-5`, `*/15`, `10-30/5`, `mon-fri`, and lists of these.
-fn set(field: &str, least: u64, most: u64, names: &[&str]) -> Result<u64, String> {
+fn parse_field(field: &str, least: u64, most: u64, names: &[&str]) -> Result<u64, String> {
     let mut bits = 0;
     for part in field.split(',').filter(|part| !part.is_empty()) {
-        let (first, last, step) = range(part, least, most, names)?;
+        let (first, last, step) = parse_range(part, least, most, names)?;
         let mut at = first;
         while at <= last {
             bits |= 1 << at;
@@ -208,11 +210,11 @@ fn set(field: &str, least: u64, most: u64, names: &[&str]) -> Result<u64, String
 }
 
 /// First, last and step of one part.
-fn range(part: &str, least: u64, most: u64, names: &[&str]) -> Result<(u64, u64, u64), String> {
+fn parse_range(part: &str, least: u64, most: u64, names: &[&str]) -> Result<(u64, u64, u64), String> {
     let number = |word: &str| {
         let small = word.to_ascii_lowercase();
         let named = names.iter().position(|name| *name == small).and_then(|at| u64::try_from(at).ok());
-        named.map_or_else(|| whole(word), |at| Ok(at + least))
+        named.map_or_else(|| parse_number(word), |at| Ok(at + least))
     };
     let pieces: Vec<&str> = part.split('/').collect();
     let (bounds, step) = match pieces.as_slice() {
@@ -227,7 +229,7 @@ fn range(part: &str, least: u64, most: u64, names: &[&str]) -> Result<(u64, u64,
         [first, last] => (number(first)?, number(last)?),
         _ => return Err(format!("too many hyphens: {part}")),
     };
-    let step = step.map_or(Ok(1), whole)?;
+    let step = step.map_or(Ok(1), parse_number)?;
     if first < least {
         return Err(format!("beginning of range ({first}) below minimum ({least}): {part}"));
     }
@@ -243,11 +245,11 @@ fn range(part: &str, least: u64, most: u64, names: &[&str]) -> Result<(u64, u64,
     Ok((first, last, step.min(most + 1)))
 }
 
-fn whole(word: &str) -> Result<u64, String> {
-    let why = |why: &str| format!("failed to parse int from {word}: strconv.Atoi: parsing {word:?}: {why}");
+fn parse_number(word: &str) -> Result<u64, String> {
+    let detail = |detail: &str| format!("failed to parse int from {word}: strconv.Atoi: parsing {word:?}: {detail}");
     match word.parse::<i64>() {
         Ok(number) => u64::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {word}")),
-        Err(error) => Err(why(match error.kind() {
+        Err(error) => Err(detail(match error.kind() {
             std::num::IntErrorKind::PosOverflow | std::num::IntErrorKind::NegOverflow => "value out of range",
             _ => "invalid syntax",
         })),
@@ -305,14 +307,14 @@ mod tests {
     /// In Berlin, the hour from 02:00 is skipped on 29 March 2026 and repeated on 25 October.
     #[test]
     fn the_clocks_of_a_zone_count() {
-        let of = |text: &str, name: &str| CronSchedule::parse(text).expect(text).of(zone(name).expect(name));
+        let of = |text: &str, name: &str| CronSchedule::parse(text).expect(text).in_zone(zone(name).expect(name));
         let all = |schedule: &CronSchedule, from: &str, count: usize| {
             let mut now = at(from);
             let mut due = Vec::new();
             while due.len() < count {
                 now = schedule.next(Millis(0), now).expect("due once more");
                 assert_eq!(schedule.last(Millis(0), now), Some(now));
-                due.push(schedule.shown(now));
+                due.push(schedule.format_local(now));
             }
             due
         };
@@ -350,7 +352,7 @@ mod tests {
 
     #[test]
     fn what_is_no_schedule_is_refused_with_the_reason() {
-        for (bad, why) in [
+        for (bad, detail) in [
             ("", "expected exactly 5 fields, found 0: []"),
             ("* * * *", "expected exactly 5 fields, found 4: [* * * *]"),
             ("60 * * * *", "end of range (60) above maximum (59): 60"),
@@ -366,7 +368,7 @@ mod tests {
             ("@never", "unrecognized descriptor: @never"),
             ("@every 1x", "failed to parse duration @every 1x: time: unknown unit \"x\" in duration \"1x\""),
         ] {
-            assert_eq!(CronSchedule::parse(bad).map(|_| ()), Err(why.to_owned()), "{bad}");
+            assert_eq!(CronSchedule::parse(bad).map(|_| ()), Err(detail.to_owned()), "{bad}");
         }
         assert!(CronSchedule::parse("*/18446744073709551615 * * * *").is_err());
         assert!(CronSchedule::parse("*/9223372036854775807 * * * *").is_ok(), "it steps over all but the first");

@@ -18,10 +18,10 @@ const PATH_CHARACTERS: &str = "/-._~%!$&'()*+,;=:";
 
 /// Validates `managedBy`, a name such as `acme.io/foo`.
 pub(crate) fn validate_managed_by(spec: &Value, path: &str, errors: &mut FieldErrors) {
-    let Some(own) = spec["managedBy"].as_str() else { return };
+    let Some(name) = spec["managedBy"].as_str() else { return };
     let field = format!("{path}.managedBy");
-    match own.split_once('/') {
-        _ if own.is_empty() => errors.required(field.as_str(), ""),
+    match name.split_once('/') {
+        _ if name.is_empty() => errors.required(field.as_str(), ""),
         Some((host, rest)) if !host.is_empty() && !rest.is_empty() => {
             invalid_each(&field, host, names::subdomain(host), errors);
             if !rest.chars().all(|c| c.is_ascii_alphanumeric() || PATH_CHARACTERS.contains(c)) {
@@ -31,10 +31,10 @@ pub(crate) fn validate_managed_by(spec: &Value, path: &str, errors: &mut FieldEr
         }
         _ => {
             let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
-            errors.invalid_text(field.as_str(), own, detail);
+            errors.invalid_text(field.as_str(), name, detail);
         }
     }
-    if own.len() > MANAGER_BYTES_MAX {
+    if name.len() > MANAGER_BYTES_MAX {
         errors.too_long(field, MANAGER_BYTES_MAX);
     }
 }

@@ -13,7 +13,7 @@ struct JobState<'a> {
 
 impl JobState<'_> {
     fn has(&self, condition: &str) -> bool {
-        items(self.status, "conditions").iter().any(|own| own["type"] == condition && own["status"] == "True")
+        items(self.status, "conditions").iter().any(|entry| entry["type"] == condition && entry["status"] == "True")
     }
 
     fn finished(&self) -> bool {

@@ -1,5 +1,6 @@
 //! The table columns of pods. Readiness, status and restarts follow Kubernetes' `printPod`.
 use crate::format::age;
+use crate::kinds::conditions;
 use crate::revision::Millis;
 use crate::table::cells;
 use crate::table::column::Column;
@@ -39,7 +40,7 @@ struct ContainerCounts {
 }
 
 impl ContainerCounts {
-    fn restarted(&mut self, status: &Value) {
+    fn add_restarts(&mut self, status: &Value) {
         self.restarts += status["restartCount"].as_i64().unwrap_or(0);
         let finished = status["lastState"]["terminated"]["finishedAt"].as_str().and_then(Millis::parse);
         self.last = self.last.max(finished);
@@ -64,10 +65,10 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
     let mut sidecars = ContainerCounts { ready: 0, restarts: 0, last: None };
     let mut initializing = false;
     for (index, status) in cells::list(&state["initContainerStatuses"]).iter().enumerate() {
-        count.restarted(status);
+        count.add_restarts(status);
         let sidecar = restartable(&status["name"]);
         if sidecar {
-            sidecars.restarted(status);
+            sidecars.add_restarts(status);
         }
         let (terminated, waiting) = (&status["state"]["terminated"], &status["state"]["waiting"]);
         if terminated["exitCode"] == 0 && terminated.is_object() {
@@ -87,11 +88,11 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
         break;
     }
     count.ready = sidecars.ready;
-    if !initializing || cells::is_condition_true(pod, "Initialized") {
+    if !initializing || conditions::is_true(pod, "Initialized") {
         count = sidecars;
         let mut running = false;
         for status in cells::list(&state["containerStatuses"]).iter().rev() {
-            count.restarted(status);
+            count.add_restarts(status);
             let (terminated, waiting) = (&status["state"]["terminated"], &status["state"]["waiting"]);
             if let Some(detail) = text(&waiting["reason"]).or_else(|| termination_reason(terminated)) {
                 reason = detail;
@@ -101,7 +102,7 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
             }
         }
         if reason == "Completed" && running {
-            reason = if cells::is_condition_true(pod, "Ready") { "Running".into() } else { "NotReady".into() };
+            reason = if conditions::is_true(pod, "Ready") { "Running".into() } else { "NotReady".into() };
         }
     }
     if !pod["metadata"]["deletionTimestamp"].is_null() {
@@ -141,7 +142,7 @@ fn readiness_gates_cell(pod: &Value) -> String {
     let open = gates
         .iter()
         .filter_map(|gate| gate["conditionType"].as_str())
-        .filter(|kind| cells::is_condition_true(pod, kind))
+        .filter(|kind| conditions::is_true(pod, kind))
         .count();
     format!("{open}/{}", gates.len())
 }

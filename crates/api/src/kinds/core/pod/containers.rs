@@ -126,22 +126,22 @@ fn validate_ephemeral<'a>(
 
 /// Host ports must be unique. With `hostNetwork`, a host port must equal its container port.
 fn validate_host_ports(spec: &Value, path: &str, errors: &mut FieldErrors) {
-    let mut held = BTreeSet::new();
+    let mut used = BTreeSet::new();
     for list in ["containers", "initContainers"] {
         for (index, container) in items(spec, list).iter().enumerate() {
-            for (port_place, port) in items(container, "ports").iter().enumerate() {
-                let field = format!("{path}.{list}[{index}].ports[{port_place}]");
-                let (own, host) = (number(port, "containerPort"), number(port, "hostPort"));
-                if spec["hostNetwork"] == true && host != 0 && host != own {
+            for (port_index, port) in items(container, "ports").iter().enumerate() {
+                let field = format!("{path}.{list}[{index}].ports[{port_index}]");
+                let (port_number, host) = (number(port, "containerPort"), number(port, "hostPort"));
+                if spec["hostNetwork"] == true && host != 0 && host != port_number {
                     let detail = "must match `hostPort` when `hostNetwork` is true";
-                    errors.invalid(child_path(&field, "containerPort"), &own.into(), detail);
+                    errors.invalid(child_path(&field, "containerPort"), &port_number.into(), detail);
                 }
                 if host == 0 || list == "initContainers" {
                     continue;
                 }
-                let index = format!("{}/{}/{host}", text(port, "protocol"), text(port, "hostIP"));
-                if !held.insert(index.clone()) {
-                    errors.duplicate(child_path(&field, "hostPort"), &index.into());
+                let host_port = format!("{}/{}/{host}", text(port, "protocol"), text(port, "hostIP"));
+                if !used.insert(host_port.clone()) {
+                    errors.duplicate(child_path(&field, "hostPort"), &host_port.into());
                 }
             }
         }
@@ -182,13 +182,13 @@ fn validate_resize_policy(container: &Value, path: &str, errors: &mut FieldError
     let mut seen = BTreeSet::new();
     for (index, policy) in items(container, "resizePolicy").iter().enumerate() {
         let path = format!("{path}.resizePolicy[{index}]");
-        let own = text(policy, "resourceName");
-        if !seen.insert(own) {
-            errors.duplicate(path.as_str(), &own.into());
+        let name = text(policy, "resourceName");
+        if !seen.insert(name) {
+            errors.duplicate(path.as_str(), &name.into());
         }
-        match own {
+        match name {
             "" => errors.required(path.as_str(), ""),
-            own => one_of(&path, own, &["cpu", "memory"], errors),
+            name => one_of(&path, name, &["cpu", "memory"], errors),
         }
         match text(policy, "restartPolicy") {
             "" => errors.required(path, ""),
@@ -234,27 +234,27 @@ fn validate_devices<'a>(
     pod: &PodScope,
     errors: &mut FieldErrors,
 ) -> BTreeSet<&'a str> {
-    let (mut names, mut places) = (BTreeSet::new(), BTreeSet::new());
+    let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for (index, device) in items(container, "volumeDevices").iter().enumerate() {
         let path = format!("{path}.volumeDevices[{index}]");
-        let (own, device_path) = (require_text(device, "name", &path, errors), text(device, "devicePath"));
-        if !own.is_empty() && !names.insert(own) {
-            errors.invalid_text(child_path(&path, "name"), own, "must be unique");
+        let (name, device_path) = (require_text(device, "name", &path, errors), text(device, "devicePath"));
+        if !name.is_empty() && !names.insert(name) {
+            errors.invalid_text(child_path(&path, "name"), name, "must be unique");
         }
-        if !own.is_empty() && !pod.volumes.contains(own) {
-            errors.not_found(child_path(&path, "name"), own);
+        if !name.is_empty() && !pod.volumes.contains(name) {
+            errors.not_found(child_path(&path, "name"), name);
         }
         if device_path.is_empty() {
             errors.required(child_path(&path, "devicePath"), "");
-        } else if !places.insert(device_path) {
+        } else if !paths.insert(device_path) {
             errors.invalid_text(child_path(&path, "devicePath"), device_path, "must be unique");
         }
     }
-    places
+    paths
 }
 
 fn validate_mounts(container: &Value, path: &str, pod: &PodScope, devices: &BTreeSet<&str>, errors: &mut FieldErrors) {
-    let mut places = BTreeSet::new();
+    let mut paths = BTreeSet::new();
     for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
         let (path, name) = (format!("{path}.volumeMounts[{index}]"), text(mount, "name"));
         if name.is_empty() {
@@ -262,15 +262,15 @@ fn validate_mounts(container: &Value, path: &str, pod: &PodScope, devices: &BTre
         } else if !pod.volumes.contains(name) {
             errors.not_found(child_path(&path, "name"), name);
         }
-        let index = text(mount, "mountPath");
-        if index.is_empty() {
+        let mount_path = text(mount, "mountPath");
+        if mount_path.is_empty() {
             errors.required(child_path(&path, "mountPath"), "");
-        } else if !places.insert(index) {
-            errors.invalid_text(child_path(&path, "mountPath"), index, "must be unique");
+        } else if !paths.insert(mount_path) {
+            errors.invalid_text(child_path(&path, "mountPath"), mount_path, "must be unique");
         }
-        if devices.contains(index) {
+        if devices.contains(mount_path) {
             let detail = "must not already exist as a path in volumeDevices";
-            errors.invalid_text(child_path(&path, "mountPath"), index, detail);
+            errors.invalid_text(child_path(&path, "mountPath"), mount_path, detail);
         }
         for member in ["subPath", "subPathExpr"] {
             volumes::validate_descending_path(text(mount, member), &child_path(&path, member), errors);
@@ -291,16 +291,16 @@ fn validate_mounts(container: &Value, path: &str, pod: &PodScope, devices: &BTre
 
 fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mut FieldErrors) {
     for part in ["limits", "requests"] {
-        for (own, amount) in members(resources, part) {
-            let field = format!("{path}.{part}[{own}]");
-            resources::validate_container_resource_name(own, &child_path(path, part), errors);
-            resources::validate_quantity(own, amount, &field, errors);
+        for (name, amount) in members(resources, part) {
+            let field = format!("{path}.{part}[{name}]");
+            resources::validate_container_resource_name(name, &child_path(path, part), errors);
+            resources::validate_quantity(name, amount, &field, errors);
         }
     }
-    for (own, request) in members(resources, "requests") {
+    for (name, request) in members(resources, "requests") {
         let Some(request) = request.as_str() else { continue };
-        let scarce = own.contains('/') && !own.contains("kubernetes.io/") || own.starts_with("hugepages-");
-        let Some(limit) = resources["limits"][own].as_str() else {
+        let scarce = name.contains('/') && !name.contains("kubernetes.io/") || name.starts_with("hugepages-");
+        let Some(limit) = resources["limits"][name].as_str() else {
             if scarce {
                 errors.required(child_path(path, "limits"), "Limit must be set for non overcommitable resources");
             }
@@ -308,28 +308,28 @@ fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mu
         };
         let (asked, max) = (thousandths(request), thousandths(limit));
         if scarce && asked != max {
-            let detail = format!("must be equal to {own} limit of {limit}");
+            let detail = format!("must be equal to {name} limit of {limit}");
             errors.invalid_text(child_path(path, "requests"), request, &detail);
         } else if asked > max {
-            let detail = format!("must be less than or equal to {own} limit of {limit}");
+            let detail = format!("must be less than or equal to {name} limit of {limit}");
             errors.invalid_text(child_path(path, "requests"), request, &detail);
         }
     }
     let named = |wanted: &dyn Fn(&str) -> bool| {
-        ["limits", "requests"].iter().flat_map(|part| members(resources, part)).any(|(own, _)| wanted(own))
+        ["limits", "requests"].iter().flat_map(|part| members(resources, part)).any(|(name, _)| wanted(name))
     };
-    if named(&|own| own.starts_with("hugepages-")) && !named(&|own| matches!(own, "cpu" | "memory")) {
+    if named(&|name| name.starts_with("hugepages-")) && !named(&|name| matches!(name, "cpu" | "memory")) {
         errors.forbidden(path, "HugePages require cpu or memory");
     }
     let mut seen = BTreeSet::new();
     for (index, claim) in items(resources, "claims").iter().enumerate() {
-        let (path, own) = (format!("{path}.claims[{index}]"), text(claim, "name"));
-        if own.is_empty() {
+        let (path, name) = (format!("{path}.claims[{index}]"), text(claim, "name"));
+        if name.is_empty() {
             errors.required(child_path(&path, "name"), "");
-        } else if !seen.insert((own, text(claim, "request"))) {
-            errors.duplicate(path, &own.into());
-        } else if !pod.claims.contains(own) {
-            errors.not_found(child_path(&path, "name"), own);
+        } else if !seen.insert((name, text(claim, "request"))) {
+            errors.duplicate(path, &name.into());
+        } else if !pod.claims.contains(name) {
+            errors.not_found(child_path(&path, "name"), name);
         }
     }
 }

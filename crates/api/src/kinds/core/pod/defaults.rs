@@ -1,5 +1,5 @@
 //! Defaults of pods and pod templates.
-use crate::kinds::core::pod::resources::{aggregate_containers, is_supported_at_pod_level, requested};
+use crate::kinds::core::pod::resources::{aggregate_containers, container_requests, is_supported_at_pod_level};
 use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
 use serde_json::{Value, json};
 
@@ -127,7 +127,7 @@ fn default_pod_requests(spec: &mut Value) {
     if limits.is_empty() {
         return;
     }
-    let asked = aggregate_containers(spec, requested);
+    let asked = aggregate_containers(spec, container_requests);
     let requests = object_mut(object_mut(spec, "resources"), "requests");
     for name in ["cpu", "memory"] {
         if let Some(amount) = asked.get(name) {

@@ -57,9 +57,9 @@ pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) 
 }
 
 fn validate_variable(variable: &Value, path: &str, errors: &mut FieldErrors) {
-    let own = require_text(variable, "name", path, errors);
-    if !own.is_empty() {
-        invalid_each(&child_path(path, "name"), own, names::variable(own), errors);
+    let name = require_text(variable, "name", path, errors);
+    if !name.is_empty() {
+        invalid_each(&child_path(path, "name"), name, names::variable(name), errors);
     }
     let from = &variable["valueFrom"];
     if from.is_null() {
@@ -112,37 +112,39 @@ pub(crate) fn validate_volume_field_ref(reference: &Value, path: &str, errors: &
 
 fn validate_field_ref(reference: &Value, path: &str, known: &[&str], errors: &mut FieldErrors) {
     require_text(reference, "apiVersion", path, errors);
-    let own = require_text(reference, "fieldPath", path, errors);
-    if own.is_empty() {
+    let field_path = require_text(reference, "fieldPath", path, errors);
+    if field_path.is_empty() {
         return;
     }
     let version = text(reference, "apiVersion");
-    let of_map = own.strip_suffix("']").and_then(|path| path.split_once("['"));
+    let of_map = field_path.strip_suffix("']").and_then(|path| path.split_once("['"));
     let label = match (version, of_map) {
         ("v1", Some(("metadata.annotations" | "metadata.labels", key))) => {
             invalid_each(path, key, names::qualified(&key.to_lowercase()), errors);
             return;
         }
-        ("v1", Some(_)) => Err(format!("field label does not support subscript: {own}")),
-        ("v1", None) if own == "spec.host" => Ok("spec.nodeName"),
-        ("v1", None) if FIELD_LABELS.contains(&own) => Ok(own),
-        ("v1", None) => Err(format!("field label not supported: {own}")),
+        ("v1", Some(_)) => Err(format!("field label does not support subscript: {field_path}")),
+        ("v1", None) if field_path == "spec.host" => Ok("spec.nodeName"),
+        ("v1", None) if FIELD_LABELS.contains(&field_path) => Ok(field_path),
+        ("v1", None) => Err(format!("field label not supported: {field_path}")),
         _ => Err(format!("unsupported pod version: {version}")),
     };
     match label {
-        Err(detail) => {
-            errors.invalid_text(child_path(path, "fieldPath"), own, &format!("error converting fieldPath: {detail}"))
-        }
-        Ok(label) if !known.contains(&own) => one_of(&child_path(path, "fieldPath"), label, known, errors),
+        Err(detail) => errors.invalid_text(
+            child_path(path, "fieldPath"),
+            field_path,
+            &format!("error converting fieldPath: {detail}"),
+        ),
+        Ok(label) if !known.contains(&field_path) => one_of(&child_path(path, "fieldPath"), label, known, errors),
         Ok(_) => {}
     }
 }
 
 /// Validates a `resourceFieldRef`.
 pub(crate) fn validate_resource_field_ref(reference: &Value, path: &str, errors: &mut FieldErrors) {
-    let own = require_text(reference, "resource", path, errors);
-    let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|kind| own.starts_with(kind));
-    if !own.is_empty() && !huge {
-        one_of(&child_path(path, "resource"), own, &RESOURCE_FIELDS, errors);
+    let name = require_text(reference, "resource", path, errors);
+    let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|kind| name.starts_with(kind));
+    if !name.is_empty() && !huge {
+        one_of(&child_path(path, "resource"), name, &RESOURCE_FIELDS, errors);
     }
 }

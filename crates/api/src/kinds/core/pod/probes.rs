@@ -13,9 +13,9 @@ pub(crate) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startu
 /// Validates all hooks and probes of a container.
 pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) {
     for hook in ["postStart", "preStop"] {
-        let (own, path) = (&container["lifecycle"][hook], format!("{path}.lifecycle.{hook}"));
-        if own.is_object() {
-            validate_handler(own, &path, errors);
+        let (handler, path) = (&container["lifecycle"][hook], format!("{path}.lifecycle.{hook}"));
+        if handler.is_object() {
+            validate_handler(handler, &path, errors);
         }
     }
     for kind in PROBES {
@@ -65,11 +65,11 @@ fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
             validate_port(&handler["port"], &child_path(&path, "port"), errors);
             optional_one_of(handler, "scheme", &path, &["HTTP", "HTTPS"], errors);
             for (index, header) in items(handler, "httpHeaders").iter().enumerate() {
-                let own = text(header, "name");
-                if own.is_empty() || !own.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+                let name = text(header, "name");
+                if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
                     let detail = "a valid HTTP header must consist of alphanumeric characters or '-' (e.g. 'X-Header-Name', \
                                regex used for validation is '[-A-Za-z0-9]+')";
-                    errors.invalid_text(format!("{path}.httpHeaders[{index}].name"), own, detail);
+                    errors.invalid_text(format!("{path}.httpHeaders[{index}].name"), name, detail);
                 }
             }
         }
@@ -88,7 +88,7 @@ fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
 /// Validates a port number or name.
 fn validate_port(port: &Value, path: &str, errors: &mut FieldErrors) {
     match port.as_str() {
-        Some(own) => invalid_each(path, own, names::port(own), errors),
+        Some(name) => invalid_each(path, name, names::port(name), errors),
         None => validate_port_number(port, path, errors),
     }
 }

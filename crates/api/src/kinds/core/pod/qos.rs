@@ -15,9 +15,10 @@ pub fn qos_class(spec: &Value) -> &'static str {
     let each: Vec<&Value> = if resources::has_pod_level(spec) { vec![whole] } else { containers.collect() };
     for resources in each {
         for resource in ["cpu", "memory"] {
-            let (request, limit) = (amount(&resources["requests"][resource]), amount(&resources["limits"][resource]));
+            let (request, limit) =
+                (parse_nonzero(&resources["requests"][resource]), parse_nonzero(&resources["limits"][resource]));
             any |= request.is_some() || limit.is_some();
-            all &= limit.is_some() && (request.is_none() || same(request, limit));
+            all &= limit.is_some() && (request.is_none() || are_equal(request, limit));
         }
     }
     match (any, all) {
@@ -41,12 +42,12 @@ pub fn observe_generation(pod: &Value, condition: &mut Value) {
 }
 
 /// Parses a quantity. Zero counts as absent.
-fn amount(value: &Value) -> Option<Quantity> {
+fn parse_nonzero(value: &Value) -> Option<Quantity> {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     Quantity::parse(&text).ok().filter(|amount| !amount.is_zero())
 }
 
-fn same(a: Option<Quantity>, b: Option<Quantity>) -> bool {
+fn are_equal(a: Option<Quantity>, b: Option<Quantity>) -> bool {
     a.zip(b).is_some_and(|(a, b)| a.minus(b).is_zero())
 }
 

@@ -1,6 +1,6 @@
 //! The usage of a pod under a ResourceQuota (Kubernetes: `pkg/quota/v1/evaluator/core/pods.go`).
 use crate::kinds::core::pod::resources;
-use crate::kinds::core::pod::resources::{amounts, limited, requested};
+use crate::kinds::core::pod::resources::{amounts, container_limits, container_requests};
 use crate::quantity::{Amounts, Quantity};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,7 @@ pub(crate) fn missing_resources(hard: &Amounts, pod: &Value) -> String {
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for member in ["containers", "initContainers"] {
         for container in pod["spec"][member].as_array().into_iter().flatten() {
-            let (requests, limits) = (requested(container), limited(container));
+            let (requests, limits) = (container_requests(container), container_limits(container));
             for name in &wanted {
                 let specified = match name.strip_prefix("limits.") {
                     Some(name) => limits.contains_key(name),

@@ -17,27 +17,27 @@ pub fn amounts(list: &Value) -> Amounts {
 
 /// Returns a container's requests. A missing request defaults to the limit.
 #[must_use]
-pub fn requested(container: &Value) -> Amounts {
-    let mut own = limited(container);
-    own.extend(amounts(&container["resources"]["requests"]));
-    own
+pub fn container_requests(container: &Value) -> Amounts {
+    let mut of_container = container_limits(container);
+    of_container.extend(amounts(&container["resources"]["requests"]));
+    of_container
 }
 
 #[must_use]
-pub fn limited(container: &Value) -> Amounts {
+pub fn container_limits(container: &Value) -> Amounts {
     amounts(&container["resources"]["limits"])
 }
 
 /// Returns a pod's requests, without its overhead.
 #[must_use]
 pub fn requests(spec: &Value) -> Amounts {
-    with_pod_level(spec, "requests", aggregate_containers(spec, requested))
+    with_pod_level(spec, "requests", aggregate_containers(spec, container_requests))
 }
 
 /// Returns a pod's limits, without its overhead.
 #[must_use]
 pub fn limits(spec: &Value) -> Amounts {
-    with_pod_level(spec, "limits", aggregate_containers(spec, limited))
+    with_pod_level(spec, "limits", aggregate_containers(spec, container_limits))
 }
 
 /// Whether the pod has pod-level requests or limits.
@@ -65,14 +65,14 @@ pub fn aggregate_containers(spec: &Value, side: fn(&Value) -> Amounts) -> Amount
         add(&mut total, &side(container));
     }
     for container in spec["initContainers"].as_array().into_iter().flatten() {
-        let mut own = side(container);
+        let mut of_container = side(container);
         if container["restartPolicy"] == "Always" {
-            add(&mut sidecars, &own);
-            add(&mut total, &own);
+            add(&mut sidecars, &of_container);
+            add(&mut total, &of_container);
             raise_to(&mut peak, &sidecars);
         } else {
-            add(&mut own, &sidecars);
-            raise_to(&mut peak, &own);
+            add(&mut of_container, &sidecars);
+            raise_to(&mut peak, &of_container);
         }
     }
     raise_to(&mut total, &peak);

@@ -62,29 +62,29 @@ fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_sysctls(spec: &Value, context: &Value, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, sysctl) in items(context, "sysctls").iter().enumerate() {
-        let (own, field) = (text(sysctl, "name"), format!("{path}[{index}].name"));
-        if own.is_empty() {
+        let (name, field) = (text(sysctl, "name"), format!("{path}[{index}].name"));
+        if name.is_empty() {
             errors.required(field.as_str(), "");
-        } else if own.len() > SYSCTL_BYTES_MAX || !is_sysctl_name(own) {
+        } else if name.len() > SYSCTL_BYTES_MAX || !is_sysctl_name(name) {
             let detail = "must have at most 253 characters and match regex \
                        ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
-            errors.invalid_text(field.as_str(), own, detail);
-        } else if !seen.insert(own) {
-            errors.duplicate(field.as_str(), &own.into());
+            errors.invalid_text(field.as_str(), name, detail);
+        } else if !seen.insert(name) {
+            errors.duplicate(field.as_str(), &name.into());
         }
-        let dotted = own.replace('/', ".");
+        let dotted = name.replace('/', ".");
         if spec["hostNetwork"] == true && dotted.starts_with("net.") {
-            errors.invalid_text(field.as_str(), own, "may not be specified when 'hostNetwork' is true");
+            errors.invalid_text(field.as_str(), name, "may not be specified when 'hostNetwork' is true");
         }
         let shared = ["kernel.shm", "kernel.msg", "fs.mqueue."].iter().any(|prefix| dotted.starts_with(prefix));
         if spec["hostIPC"] == true && (shared || dotted == "kernel.sem") {
-            errors.invalid_text(field, own, "may not be specified when 'hostIPC' is true");
+            errors.invalid_text(field, name, "may not be specified when 'hostIPC' is true");
         }
     }
 }
 
-fn is_sysctl_name(own: &str) -> bool {
-    own.split(['.', '/']).all(|part| {
+fn is_sysctl_name(name: &str) -> bool {
+    name.split(['.', '/']).all(|part| {
         let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
         part.starts_with(plain) && part.ends_with(plain) && part.chars().all(|c| plain(c) || matches!(c, '-' | '_'))
     })

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (before, after) = (&old["status"], &new["status"]);
     if text(before, "nominatedNodeName") != text(after, "nominatedNodeName") {
-        let own = text(after, "nominatedNodeName");
-        if !own.is_empty() {
-            invalid_each("status.nominatedNodeName", own, names::subdomain(own), errors);
+        let name = text(after, "nominatedNodeName");
+        if !name.is_empty() {
+            invalid_each("status.nominatedNodeName", name, names::subdomain(name), errors);
         }
     }
     if !before["qosClass"].is_null() && before["qosClass"] != after["qosClass"] {
@@ -59,22 +59,22 @@ fn validate_container_state_transitions(
     list: &str,
     errors: &mut FieldErrors,
 ) {
-    let sidecar = |own: &str| {
+    let sidecar = |name: &str| {
         items(&pod["spec"], "initContainers")
             .iter()
-            .any(|container| container["name"] == own && container["restartPolicy"] == "Always")
+            .any(|container| container["name"] == name && container["restartPolicy"] == "Always")
     };
-    for was in items(before, list) {
-        let own = text(was, "name");
-        let end = &was["state"]["terminated"];
-        let for_good = end.is_object()
+    for previous in items(before, list) {
+        let name = text(previous, "name");
+        let end = &previous["state"]["terminated"];
+        let is_final = end.is_object()
             && (text(&pod["spec"], "restartPolicy") == "Never" || number(end, "exitCode") == 0)
-            && !sidecar(own);
+            && !sidecar(name);
         let restarts = items(&pod["spec"], if list == "containerStatuses" { "containers" } else { "initContainers" })
             .iter()
-            .any(|container| container["name"] == own && !container["restartPolicy"].is_null());
-        let now = items(after, list).iter().position(|status| status["name"] == own);
-        if let Some(index) = now.filter(|_| for_good && !restarts)
+            .any(|container| container["name"] == name && !container["restartPolicy"].is_null());
+        let now = items(after, list).iter().position(|status| status["name"] == name);
+        if let Some(index) = now.filter(|_| is_final && !restarts)
             && !items(after, list)[index]["state"]["terminated"].is_object()
         {
             let path = format!("status.{list}[{index}].state");

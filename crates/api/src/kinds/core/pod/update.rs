@@ -131,16 +131,18 @@ pub(crate) fn validate_ephemeral_containers(old: &Value, new: &Value, errors: &m
         return;
     }
     let (list, field) = ("ephemeralContainers", "spec.ephemeralContainers");
-    for was in items(&old["spec"], list) {
-        let own = text(was, "name");
-        match items(&new["spec"], list).iter().find(|now| now["name"] == was["name"]) {
+    for previous in items(&old["spec"], list) {
+        let name = text(previous, "name");
+        match items(&new["spec"], list).iter().find(|now| now["name"] == previous["name"]) {
             None => {
-                let detail = format!("existing ephemeral containers {own:?} may not be removed\n");
+                let detail = format!("existing ephemeral containers {name:?} may not be removed\n");
                 errors.forbidden(field, &detail);
             }
-            Some(now) if now != was => {
-                let detail =
-                    format!("existing ephemeral containers {own:?} may not be changed\n{}", format_diff(was, now));
+            Some(now) if now != previous => {
+                let detail = format!(
+                    "existing ephemeral containers {name:?} may not be changed\n{}",
+                    format_diff(previous, now)
+                );
                 errors.forbidden(field, &detail);
             }
             Some(_) => {}
@@ -160,11 +162,11 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
         return;
     }
     let class = qos::qos_class(after);
-    let was = match text(&old["status"], "qosClass") {
+    let previous = match text(&old["status"], "qosClass") {
         "" => qos::qos_class(before),
         known => known,
     };
-    if was != class {
+    if previous != class {
         errors.invalid_text("spec", class, "Pod QOS Class may not change as a result of resizing");
     }
     for list in ["containers", "initContainers"] {
@@ -176,18 +178,21 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
             );
             return;
         }
-        for (index, (was, now)) in had.iter().zip(have).enumerate() {
+        for (index, (previous, now)) in had.iter().zip(have).enumerate() {
             let path = format!("spec.{list}[{index}]");
-            if was["name"] != now["name"] {
+            if previous["name"] != now["name"] {
                 let detail = format!("{} may not be renamed or reordered on resize", describe_container_list(list));
                 errors.forbidden(path, &detail);
                 continue;
             }
-            if list == "initContainers" && was["restartPolicy"] != "Always" && was["resources"] != now["resources"] {
+            if list == "initContainers"
+                && previous["restartPolicy"] != "Always"
+                && previous["resources"] != now["resources"]
+            {
                 let detail = "resources for non-sidecar init containers are immutable";
                 errors.invalid(format!("{path}.resources"), &now["resources"], detail);
             }
-            validate_not_removed(&was["resources"], &now["resources"], &path, errors);
+            validate_not_removed(&previous["resources"], &now["resources"], &path, errors);
         }
     }
     let (before, after) = (without_resizable_fields(before), without_resizable_fields(after));
@@ -204,8 +209,8 @@ fn describe_container_list(list: &str) -> &'static str {
 /// A resize may change a request or limit, but not remove it.
 fn validate_not_removed(old: &Value, new: &Value, path: &str, errors: &mut FieldErrors) {
     for (part, what) in [("requests", "requests"), ("limits", "limits")] {
-        let gone = ["cpu", "memory"].into_iter().any(|own| !old[part][own].is_null() && new[part][own].is_null());
-        if gone {
+        let removed = ["cpu", "memory"].into_iter().any(|name| !old[part][name].is_null() && new[part][name].is_null());
+        if removed {
             let detail = format!("resource {what} cannot be removed");
             errors.forbidden(format!("{path}.resources.{part}"), &detail);
         }
@@ -220,7 +225,7 @@ fn without_resizable_fields(spec: &Value) -> Value {
             let Some(resources) = container.get_mut("resources").and_then(Value::as_object_mut) else { continue };
             for part in ["requests", "limits"] {
                 if let Some(amounts) = resources.get_mut(part).and_then(Value::as_object_mut) {
-                    amounts.retain(|own, _| !matches!(own.as_str(), "cpu" | "memory"));
+                    amounts.retain(|name, _| !matches!(name.as_str(), "cpu" | "memory"));
                 }
             }
             resources.retain(|_, part| !part.is_null() && !part.as_object().is_some_and(serde_json::Map::is_empty));

@@ -48,8 +48,8 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     }
     validate_dns_config(spec, path, errors);
     for (index, gate) in items(spec, "readinessGates").iter().enumerate() {
-        let own = text(gate, "conditionType");
-        invalid_each(&format!("{path}.readinessGates[{index}].conditionType"), own, names::qualified(own), errors);
+        let name = text(gate, "conditionType");
+        invalid_each(&format!("{path}.readinessGates[{index}].conditionType"), name, names::qualified(name), errors);
     }
     affinity::validate_topology_spread(spec, path, errors);
     for (member, check) in [
@@ -82,8 +82,8 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
         }
     }
     optional_one_of(spec, "preemptionPolicy", path, &["PreemptLowerPriority", "Never"], errors);
-    for (own, amount) in spec["overhead"].as_object().into_iter().flatten() {
-        resources::validate_quantity(own, amount, &format!("{path}.overhead[{own}]"), errors);
+    for (name, amount) in spec["overhead"].as_object().into_iter().flatten() {
+        resources::validate_quantity(name, amount, &format!("{path}.overhead[{name}]"), errors);
     }
     optional_one_of(&spec["os"], "name", &child_path(path, "os"), &["linux", "windows"], errors);
     os::validate(spec, path, errors);
@@ -95,12 +95,12 @@ fn validate_resource_claims<'a>(spec: &'a Value, path: &str, errors: &mut FieldE
     let mut seen = BTreeSet::new();
     for (index, claim) in items(spec, "resourceClaims").iter().enumerate() {
         let path = format!("{path}.resourceClaims[{index}]");
-        let own = require_text(claim, "name", &path, errors);
-        if !own.is_empty() {
-            if !seen.insert(own) {
-                errors.duplicate(child_path(&path, "name"), &own.into());
+        let name = require_text(claim, "name", &path, errors);
+        if !name.is_empty() {
+            if !seen.insert(name) {
+                errors.duplicate(child_path(&path, "name"), &name.into());
             }
-            invalid_each(&child_path(&path, "name"), own, names::label(own), errors);
+            invalid_each(&child_path(&path, "name"), name, names::label(name), errors);
         }
         let sources = ["resourceClaimName", "resourceClaimTemplateName"];
         match sources.iter().filter(|member| claim[**member].is_string()).count() {

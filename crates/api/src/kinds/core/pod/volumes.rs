@@ -85,9 +85,9 @@ fn validate_source(kind: &str, source: &Value, needed: &[&str], path: &str, erro
         }
         "gitRepo" => validate_descending_path(text(source, "directory"), &child_path(path, "directory"), errors),
         "nfs" => {
-            let own = text(source, "path");
-            if !own.is_empty() && !own.starts_with('/') {
-                errors.invalid_text(child_path(path, "path"), own, "must be an absolute path");
+            let file_path = text(source, "path");
+            if !file_path.is_empty() && !file_path.starts_with('/') {
+                errors.invalid_text(child_path(path, "path"), file_path, "must be an absolute path");
             }
         }
         "gcePersistentDisk" | "awsElasticBlockStore" => {
@@ -178,11 +178,11 @@ fn validate_projected(source: &Value, path: &str, errors: &mut FieldErrors) {
                     validate_files(kind, inner, &path, errors);
                 }
             }
-            let own = std::iter::once(inner).chain(items(inner, "items")).map(|item| text(item, "path"));
-            for own in own.filter(|own| !own.is_empty()) {
-                if !paths.insert(own) {
+            let file_path = std::iter::once(inner).chain(items(inner, "items")).map(|item| text(item, "path"));
+            for file_path in file_path.filter(|file_path| !file_path.is_empty()) {
+                if !paths.insert(file_path) {
                     let detail = "conflicting duplicate paths";
-                    errors.invalid_text(path.as_str(), own, detail);
+                    errors.invalid_text(path.as_str(), file_path, detail);
                 }
             }
         }
@@ -263,8 +263,8 @@ pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut 
         if found > 1 {
             errors.forbidden(child_path(path, "local"), "may not specify more than 1 volume type");
         }
-        let own = require_text(local, "path", &child_path(path, "local"), errors);
-        validate_no_backsteps(own, &format!("{path}.local.path"), errors);
+        let file_path = require_text(local, "path", &child_path(path, "local"), errors);
+        validate_no_backsteps(file_path, &format!("{path}.local.path"), errors);
         if spec["nodeAffinity"].is_null() {
             errors.required(child_path(path, "nodeAffinity"), "Local volume requires node affinity");
         }
@@ -282,12 +282,12 @@ pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut 
 pub(crate) fn validate<'a>(spec: &'a Value, path: &str, errors: &mut FieldErrors) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
     for (index, volume) in items(spec, "volumes").iter().enumerate() {
-        let (path, own) = (format!("{path}.volumes[{index}]"), text(volume, "name"));
-        if own.is_empty() {
+        let (path, name) = (format!("{path}.volumes[{index}]"), text(volume, "name"));
+        if name.is_empty() {
             errors.required(child_path(&path, "name"), "");
         } else {
-            invalid_each(&child_path(&path, "name"), own, names::label(own), errors);
-            if !names.insert(own) {
+            invalid_each(&child_path(&path, "name"), name, names::label(name), errors);
+            if !names.insert(name) {
                 errors.duplicate(child_path(&path, "name"), &volume["name"]);
             }
         }

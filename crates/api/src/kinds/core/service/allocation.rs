@@ -176,12 +176,12 @@ fn allocate_cluster_ip(
     random: fn() -> u64,
     drawn: &mut Vec<Key>,
 ) -> Result<(), Status> {
-    let own = match (request.namespace, request.name) {
+    let name = match (request.namespace, request.name) {
         ("default", "kubernetes") => Some(KUBERNETES),
         ("kube-system", "kube-dns") => Some(CLUSTER_DNS),
         _ => None,
     };
-    let reserved = |address: Ipv4Addr| own != Some(address) && [KUBERNETES, CLUSTER_DNS].contains(&address);
+    let reserved = |address: Ipv4Addr| name != Some(address) && [KUBERNETES, CLUSTER_DNS].contains(&address);
     if service_type(spec) == "ExternalName" {
         if let Some(spec) = spec.as_object_mut() {
             spec.remove("clusterIP");
@@ -193,10 +193,10 @@ fn allocate_cluster_ip(
         "" => spec["clusterIPs"][0].as_str().unwrap_or_default().to_owned(),
         address => address.to_owned(),
     };
-    if let Some(own) =
-        own.filter(|own| requested.is_empty() && request.cluster.get(ADDRESSES, "", &own.to_string()).is_none())
+    if let Some(name) =
+        name.filter(|name| requested.is_empty() && request.cluster.get(ADDRESSES, "", &name.to_string()).is_none())
     {
-        requested = own.to_string();
+        requested = name.to_string();
     }
     let address = match requested.as_str() {
         "None" => "None".to_owned(),

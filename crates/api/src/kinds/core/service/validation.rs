@@ -141,7 +141,7 @@ fn validate_ports(ports: &[Value], errors: &mut FieldErrors) {
     let (mut names, mut seen, mut held) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (index, port) in ports.iter().enumerate() {
         let (path, name) = (format!("spec.ports[{index}]"), text(port, "name"));
-        let (protocol, own) = (text(port, "protocol"), number(port, "port"));
+        let (protocol, port_number) = (text(port, "protocol"), number(port, "port"));
         if name.is_empty() {
             if ports.len() > 1 {
                 errors.required(format!("{path}.name"), "");
@@ -152,8 +152,8 @@ fn validate_ports(ports: &[Value], errors: &mut FieldErrors) {
                 errors.duplicate(format!("{path}.name"), &port["name"]);
             }
         }
-        if !(1..=65_535).contains(&own) {
-            errors.invalid(format!("{path}.port"), &own.into(), OUT_OF_RANGE);
+        if !(1..=65_535).contains(&port_number) {
+            errors.invalid(format!("{path}.port"), &port_number.into(), OUT_OF_RANGE);
         }
         if protocol.is_empty() {
             errors.required(format!("{path}.protocol"), "");
@@ -166,8 +166,8 @@ fn validate_ports(ports: &[Value], errors: &mut FieldErrors) {
         if node != 0 && !(1..=65_535).contains(&node) {
             errors.invalid(format!("{path}.nodePort"), &port["nodePort"], OUT_OF_RANGE);
         }
-        if !seen.insert((protocol, own)) {
-            duplicate_formatted(&path, &format_port(protocol, "Port", own), errors);
+        if !seen.insert((protocol, port_number)) {
+            duplicate_formatted(&path, &format_port(protocol, "Port", port_number), errors);
         }
         if node != 0 && !held.insert((protocol, node)) {
             errors.duplicate(format!("{path}.nodePort"), &port["nodePort"]);
@@ -222,16 +222,16 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
 
 /// Validates `status.loadBalancer` of an Ingress or Service.
 pub(crate) fn validate_load_balancer_status(status: &Value, errors: &mut FieldErrors) {
-    for (index, way) in items(&status["loadBalancer"], "ingress").iter().enumerate() {
+    for (index, entry) in items(&status["loadBalancer"], "ingress").iter().enumerate() {
         let path = format!("status.loadBalancer.ingress[{index}]");
-        let (ip, own) = (text(way, "ip"), text(way, "hostname"));
+        let (ip, hostname) = (text(entry, "ip"), text(entry, "hostname"));
         if !ip.is_empty() {
             ip::validate_legacy(ip, &format!("{path}.ip"), errors);
         }
-        if !own.is_empty() {
-            invalid_each(&format!("{path}.hostname"), own, names::subdomain(own), errors);
-            if ip::parse(own).is_some() {
-                errors.invalid_text(format!("{path}.hostname"), own, "must be a DNS name, not an IP address");
+        if !hostname.is_empty() {
+            invalid_each(&format!("{path}.hostname"), hostname, names::subdomain(hostname), errors);
+            if ip::parse(hostname).is_some() {
+                errors.invalid_text(format!("{path}.hostname"), hostname, "must be a DNS name, not an IP address");
             }
         }
     }

@@ -104,7 +104,7 @@ fn extensions(schema: &Value, path: &str, problems: &mut FieldErrors) {
     {
         let value = &schema[member];
         if !value.is_null() && value.as_str().is_none_or(|word| !known.contains(&word)) {
-            problems.unknown_word(format!("{path}.{member}"), value, known);
+            problems.unsupported_unsorted(format!("{path}.{member}"), value, known);
         }
     }
     lists(schema, path, problems);
