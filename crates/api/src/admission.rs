@@ -61,15 +61,16 @@ pub fn validate(
     request: &AdmissionRequest<'_>,
     object: &Value,
 ) -> Result<AdmissionResponse, Status> {
-    let mut notes = AdmissionResponse::default();
+    let mut response = AdmissionResponse::default();
     for validate in order.iter().filter_map(|plugin| plugin.validate) {
-        validate(request, object, &mut notes)?;
+        validate(request, object, &mut response)?;
     }
-    Ok(notes)
+    Ok(response)
 }
 
-/// Runs both passes on an object that a controller creates. Every authorization check succeeds. Errors name the object
-/// `called`, because a generated name would make the message different on each attempt.
+/// Takes an object that a controller creates through its strategy's `reset_fields`, defaults and `prepare`, and through
+/// both admission passes. Every authorization check succeeds. Errors name the object `called`, because a generated name
+/// would make the message different on each attempt.
 ///
 /// # Errors
 /// The first rejection, as a client would receive it.

@@ -2,7 +2,7 @@
 use crate::revision::Millis;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum AsOf {
     Revision(u64),
     /// Milliseconds since the epoch.
     At(u64),
@@ -10,7 +10,7 @@ pub enum Moment {
     Ago(u64),
 }
 
-impl Moment {
+impl AsOf {
     /// Reads a revision, an RFC 3339 time, or an age like `-15m`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -52,9 +52,9 @@ mod tests {
     #[test]
     fn moments() {
         for (text, want) in [
-            ("12", Some(Moment::Revision(12))),
-            ("-1h30m", Some(Moment::Ago(5_400_000))),
-            ("1970-01-01T00:00:01Z", Some(Moment::At(1_000))),
+            ("12", Some(AsOf::Revision(12))),
+            ("-1h30m", Some(AsOf::Ago(5_400_000))),
+            ("1970-01-01T00:00:01Z", Some(AsOf::At(1_000))),
             ("", None),
             ("-", None),
             ("-1", None),
@@ -65,7 +65,7 @@ mod tests {
             ("-99999999999999999d", None),
             ("99999999999999999999999", None),
         ] {
-            assert_eq!(Moment::parse(text), want, "{text}");
+            assert_eq!(AsOf::parse(text), want, "{text}");
         }
     }
 }

@@ -27,10 +27,10 @@ pub enum Stage {
 
 /// The user and the request that rules are matched against.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Facts<'a> {
+pub struct AuditAttributes<'a> {
     pub user: &'a str,
     pub groups: &'a [Box<str>],
-    pub attempt: AuthorizationAttributes<'a>,
+    pub request: AuthorizationAttributes<'a>,
 }
 
 /// Pod subresources that give access to a running pod and leave no entry in the Raft log.
@@ -105,18 +105,19 @@ impl Policy {
             return Err("the policy must have apiVersion: audit.k8s.io/v1 and kind: Policy".into());
         }
         let rules = value["rules"].as_array().filter(|rules| !rules.is_empty()).ok_or("it has no rules")?;
-        let read = |(at, rule): (usize, &Value)| AuditRule::read(rule).map_err(|why| format!("rules[{at}]: {why}"));
+        let read = |(at, rule): (usize, &Value)| AuditRule::read(rule).map_err(|error| format!("rules[{at}]: {error}"));
         let rules = rules.iter().enumerate().map(read).collect::<Result<_, _>>()?;
         Ok(Self { rules, omit_stages: stages(&value["omitStages"])? })
     }
 
     /// Returns the level of a request at `stage`. Exec, attach and port-forward are logged regardless of the rules.
     #[must_use]
-    pub fn level(&self, facts: &Facts<'_>, stage: Stage) -> Level {
-        let what = &facts.attempt;
-        let within = what.group.is_empty() && what.resource == "pods" && ALWAYS_AUDITED.contains(&what.subresource);
+    pub fn level(&self, attributes: &AuditAttributes<'_>, stage: Stage) -> Level {
+        let request = &attributes.request;
+        let within =
+            request.group.is_empty() && request.resource == "pods" && ALWAYS_AUDITED.contains(&request.subresource);
         let least = if within && stage != Stage::RequestReceived { Level::Metadata } else { Level::None };
-        match self.rules.iter().find(|rule| rule.matches(facts)) {
+        match self.rules.iter().find(|rule| rule.matches(attributes)) {
             Some(rule) if !self.omit_stages.contains(&stage) && !rule.omit_stages.contains(&stage) => {
                 rule.level.max(least)
             }
@@ -148,41 +149,44 @@ impl AuditRule {
         Ok(rule)
     }
 
-    fn matches(&self, facts: &Facts<'_>) -> bool {
-        let what = &facts.attempt;
+    fn matches(&self, attributes: &AuditAttributes<'_>) -> bool {
+        let request = &attributes.request;
         let among = |list: &[String], one: &str| list.is_empty() || list.iter().any(|known| known == one);
         let in_group = || {
-            self.groups.is_empty() || self.groups.iter().any(|group| facts.groups.iter().any(|have| **have == **group))
+            self.groups.is_empty()
+                || self.groups.iter().any(|group| attributes.groups.iter().any(|have| **have == **group))
         };
-        if !(among(&self.users, facts.user) && in_group() && among(&self.verbs, what.verb)) {
+        if !(among(&self.users, attributes.user) && in_group() && among(&self.verbs, request.verb)) {
             return false;
         }
-        if !what.path.is_empty() {
-            let listed = self.paths.iter().any(|path| path_matches(path, what.path));
+        if !request.path.is_empty() {
+            let listed = self.paths.iter().any(|path| path_matches(path, request.path));
             return listed || self.paths.is_empty() && self.resources.is_empty() && self.namespaces.is_empty();
         }
         let of_resource =
-            || self.resources.is_empty() || self.resources.iter().any(|resources| resources.matches(what));
-        self.paths.is_empty() && among(&self.namespaces, what.namespace) && of_resource()
+            || self.resources.is_empty() || self.resources.iter().any(|resources| resources.matches(request));
+        self.paths.is_empty() && among(&self.namespaces, request.namespace) && of_resource()
     }
 }
 
 impl GroupResources {
-    fn matches(&self, what: &AuthorizationAttributes<'_>) -> bool {
-        if self.group != what.group {
+    fn matches(&self, request: &AuthorizationAttributes<'_>) -> bool {
+        if self.group != request.group {
             return false;
         }
-        let named = self.names.is_empty() || self.names.iter().any(|name| name == what.name);
-        let full = if what.subresource.is_empty() {
-            what.resource.to_owned()
+        let named = self.names.is_empty() || self.names.iter().any(|name| name == request.name);
+        let full = if request.subresource.is_empty() {
+            request.resource.to_owned()
         } else {
-            format!("{}/{}", what.resource, what.subresource)
+            format!("{}/{}", request.resource, request.subresource)
         };
         let resource = |pattern: &String| {
             *pattern == full
                 || pattern == "*"
-                || pattern.strip_suffix("/*").is_some_and(|of| of == what.resource && !what.subresource.is_empty())
-                || pattern.strip_prefix("*/").is_some_and(|of| of == what.subresource && !of.is_empty())
+                || pattern
+                    .strip_suffix("/*")
+                    .is_some_and(|of| of == request.resource && !request.subresource.is_empty())
+                || pattern.strip_prefix("*/").is_some_and(|of| of == request.subresource && !of.is_empty())
         };
         named && (self.resources.is_empty() || self.resources.iter().any(resource))
     }
@@ -243,14 +247,14 @@ rules:
         let words: Vec<&str> = text.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
         let groups = [Box::from("auditors")];
         let groups = if words[0] == "ann" { &groups[..] } else { &[] };
-        let facts = match words[..] {
-            [user, verb, path] => Facts {
+        let attributes = match words[..] {
+            [user, verb, path] => AuditAttributes {
                 user,
                 groups,
-                attempt: AuthorizationAttributes { verb, path, ..AuthorizationAttributes::default() },
+                request: AuthorizationAttributes { verb, path, ..AuthorizationAttributes::default() },
             },
             [user, verb, group, resource, subresource, namespace, name] => {
-                let attempt = AuthorizationAttributes {
+                let request = AuthorizationAttributes {
                     verb,
                     group,
                     resource,
@@ -259,11 +263,11 @@ rules:
                     name,
                     ..AuthorizationAttributes::default()
                 };
-                Facts { user, groups, attempt }
+                AuditAttributes { user, groups, request }
             }
             _ => panic!("{text}"),
         };
-        policy.level(&facts, Stage::ResponseComplete)
+        policy.level(&attributes, Stage::ResponseComplete)
     }
 
     #[test]
@@ -290,12 +294,12 @@ rules:
         for (text, want) in table {
             assert_eq!(level(&policy, text), want, "{text}");
         }
-        let facts = Facts {
+        let attributes = AuditAttributes {
             user: "bob",
-            attempt: AuthorizationAttributes { verb: "get", path: "/apis", ..AuthorizationAttributes::default() },
+            request: AuthorizationAttributes { verb: "get", path: "/apis", ..AuthorizationAttributes::default() },
             groups: &[],
         };
-        assert_eq!(policy.level(&facts, Stage::RequestReceived), Level::None, "the stage is left out");
+        assert_eq!(policy.level(&attributes, Stage::RequestReceived), Level::None, "the stage is left out");
     }
 
     #[test]
@@ -311,8 +315,8 @@ rules:
             ("{", ""),
         ];
         for (text, want) in table {
-            let why = Policy::parse(text.as_bytes()).err().unwrap_or_else(|| panic!("{text} is a policy"));
-            assert!(why.contains(want), "{text}: {why}");
+            let error = Policy::parse(text.as_bytes()).err().unwrap_or_else(|| panic!("{text} is a policy"));
+            assert!(error.contains(want), "{text}: {error}");
         }
     }
 }

@@ -19,7 +19,7 @@ pub struct AuthorizationAttributes<'a> {
 impl<'a> AuthorizationAttributes<'a> {
     /// Returns the value that the field selector requires at `path`.
     #[must_use]
-    pub fn demands(&self, path: &str) -> Option<&'a str> {
+    pub fn required_value(&self, path: &str) -> Option<&'a str> {
         self.fields.iter().find(|(known, _)| known == path).map(|(_, value)| value.as_str())
     }
 }

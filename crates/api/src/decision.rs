@@ -15,7 +15,7 @@ pub struct ProposedCommand {
 /// reconciled again on a newer view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    pub drafts: Vec<ProposedCommand>,
+    pub commands: Vec<ProposedCommand>,
     /// Reconcile the key again at this time, even if nothing changes.
     pub wake_at: Option<Millis>,
 }
@@ -38,7 +38,7 @@ impl Decision {
     /// Adds a command, unless it has no writes.
     pub fn push(&mut self, writes: Vec<Write>, note: impl Into<String>) {
         if !writes.is_empty() {
-            self.drafts.push(ProposedCommand { writes, note: note.into() });
+            self.commands.push(ProposedCommand { writes, note: note.into() });
         }
     }
 

@@ -20,7 +20,7 @@ impl KubernetesEvent<'_> {
     /// Returns the Event's key, in the namespace of `about`, or in `default` for a cluster-scoped object.
     #[must_use]
     pub fn key(&self, about: &Value) -> Key {
-        let meta = |member: &str| about["metadata"][member].as_str().unwrap_or("");
+        let meta = |field: &str| about["metadata"][field].as_str().unwrap_or("");
         let namespace = Some(meta("namespace")).filter(|name| !name.is_empty()).unwrap_or("default");
         let mut hasher = blake3::Hasher::new();
         for part in [meta("uid"), self.component, self.reason, self.message] {

@@ -2,7 +2,7 @@
 //! classification. This module does no queuing.
 mod flow_schema;
 
-pub use flow_schema::{FlowSchema, Who};
+pub use flow_schema::{FlowSchema, Requester};
 
 use serde_json::{Value, json};
 use std::sync::LazyLock;
@@ -97,7 +97,7 @@ fn list(text: &str) -> Vec<&str> {
 
 /// Adds a line's rule to the rules of a schema.
 fn rule(rules: &mut Value, words: &[&str]) {
-    let (member, rule) = match *words {
+    let (field, rule) = match *words {
         [verbs, "url", paths] => ("nonResourceRules", json!({"verbs": list(verbs), "nonResourceURLs": list(paths)})),
         [verbs, groups, resources, scope] => {
             let mut rule = json!({"verbs": list(verbs), "apiGroups": list(groups), "resources": list(resources), "namespaces": ["*"]});
@@ -108,10 +108,10 @@ fn rule(rules: &mut Value, words: &[&str]) {
         }
         _ => return,
     };
-    if rules[member].is_null() {
-        rules[member] = json!([]);
+    if rules[field].is_null() {
+        rules[field] = json!([]);
     }
-    if let Some(rules) = rules[member].as_array_mut() {
+    if let Some(rules) = rules[field].as_array_mut() {
         rules.push(rule);
     }
 }

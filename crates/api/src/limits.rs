@@ -28,9 +28,9 @@ pub const PATCH_OPERATIONS_MAX: usize = 10_000;
 /// The total number of values that one JSON patch may add, copy or move.
 pub const PATCH_VALUES_MAX: usize = 10_000_000;
 /// Unknown and duplicate fields reported for one body, as in Kubernetes' strict decoder.
-pub const COMPLAINTS_MAX: usize = 100;
+pub const STRICT_ERRORS_MAX: usize = 100;
 /// Bytes of the field path in an error.
-pub const PLACE_BYTES_MAX: usize = 4_096;
+pub const FIELD_PATH_BYTES_MAX: usize = 4_096;
 /// Bytes of a name (RFC 1123 subdomain).
 pub const NAME_BYTES_MAX: usize = 253;
 /// Values decoded from one protobuf body. Two bytes of input can create an object.

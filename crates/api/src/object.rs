@@ -107,15 +107,15 @@ impl Body {
         let hole = text.len();
         text.push_str("\"name\":");
         push(&mut text, name);
-        for (member, value) in meta {
-            if !matches!(member.as_str(), "name" | "creationTimestamp" | "resourceVersion" | "uid" | "selfLink") {
-                member_to(&mut text, member, value);
+        for (field, value) in meta {
+            if !matches!(field.as_str(), "name" | "creationTimestamp" | "resourceVersion" | "uid" | "selfLink") {
+                member_to(&mut text, field, value);
             }
         }
         text.push('}');
-        for (member, value) in top {
-            if !matches!(member.as_str(), "apiVersion" | "kind" | "metadata") {
-                member_to(&mut text, member, value);
+        for (field, value) in top {
+            if !matches!(field.as_str(), "apiVersion" | "kind" | "metadata") {
+                member_to(&mut text, field, value);
             }
         }
         text.push('}');
@@ -182,9 +182,9 @@ fn fill(head: &[u8], tail: &[u8], uid: Uid, created: Millis, revision: Revision)
     (bytes.into(), u32::try_from(end).unwrap_or(u32::MAX))
 }
 
-fn member_to(text: &mut String, member: &str, value: &Value) {
+fn member_to(text: &mut String, field: &str, value: &Value) {
     text.push(',');
-    push(text, &Value::from(member));
+    push(text, &Value::from(field));
     text.push(':');
     push(text, value);
 }

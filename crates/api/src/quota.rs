@@ -2,13 +2,12 @@
 //!
 //! The charge is part of the command that writes the object, and is conditional on the quota's revision. Concurrent
 //! writers therefore cannot exceed a quota.
-mod scope;
+pub mod scope;
 #[cfg(test)]
 mod tests;
 mod usage;
 
 use crate::command::{Change, Condition, Write};
-use crate::kinds::core::pod::quota::missing_resources;
 use crate::kinds::core::pod::resources::{add, amounts};
 use crate::object::Object;
 use crate::quantity::{Amounts, Quantity};
@@ -35,12 +34,12 @@ pub struct Quota {
     pub name: String,
     pub hard: Amounts,
     /// `status.used`, which may lack some names of `hard`.
-    said: Amounts,
+    recorded: Amounts,
     scopes: Vec<Scope>,
 }
 
 /// Lists the objects of a resource in the quota's namespace.
-pub type List<'a> = &'a dyn Fn(&str) -> Vec<Arc<Object>>;
+pub type ListObjects<'a> = &'a dyn Fn(&str) -> Vec<Arc<Object>>;
 
 impl Quota {
     #[must_use]
@@ -48,7 +47,7 @@ impl Quota {
         Self {
             name: quota["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
             hard: amounts(&quota["spec"]["hard"]),
-            said: amounts(&quota["status"]["used"]),
+            recorded: amounts(&quota["status"]["used"]),
             scopes: scope::read(&quota["spec"]),
         }
     }
@@ -56,84 +55,99 @@ impl Quota {
     /// Whether the quota limits any usage of this resource.
     #[must_use]
     pub fn counts(&self, resource: &str) -> bool {
-        (self.scopes.is_empty() || resource == "pods")
+        (self.scopes.is_empty()
+            || usage::evaluator(resource).is_some_and(|evaluator| evaluator.matches_scope.is_some()))
             && self.hard.keys().any(|name| usage::resource(name) == Some(resource))
     }
 
     /// Returns the usage of one object that this quota counts.
     #[must_use]
-    pub fn takes(&self, resource: &str, value: &Value) -> Amounts {
-        if !self.counts(resource) || !self.scopes.iter().all(|scope| scope.holds(value)) {
+    pub fn usage_of(&self, resource: &str, value: &Value) -> Amounts {
+        if !self.applies_to(resource, value) {
             return Amounts::new();
         }
-        let mut taken = usage::usage(resource, value);
-        taken.retain(|name, amount| self.hard.contains_key(name) && !amount.is_zero());
-        taken
+        let mut usage = usage::usage(resource, value);
+        usage.retain(|name, amount| self.hard.contains_key(name) && !amount.is_zero());
+        usage
     }
 
     /// Recomputes the usage from all objects.
     #[must_use]
-    pub fn counted(&self, list: List<'_>) -> Amounts {
+    pub fn compute_usage(&self, list: ListObjects<'_>) -> Amounts {
         let mut used: Amounts = self.hard.keys().map(|name| (name.clone(), Quantity::ZERO)).collect();
         let resources: BTreeSet<&str> = self.hard.keys().filter_map(|name| usage::resource(name)).collect();
         for resource in resources.into_iter().filter(|resource| self.counts(resource)) {
+            // Decode the objects only if their content matters.
+            let evaluator = usage::evaluator(resource);
+            let from_facet =
+                evaluator.and_then(|evaluator| evaluator.from_facet).filter(|_| self.limits_only_count(resource));
             for object in list(resource) {
-                add(&mut used, &self.takes(resource, &self.seen(&object)));
+                let value = match from_facet {
+                    Some(from_facet) => from_facet(&object.facet),
+                    None => evaluator.map_or(Value::Null, |_| object.value()),
+                };
+                add(&mut used, &self.usage_of(resource, &value));
             }
         }
         used
     }
 
-    /// Decodes as much of an object as counting needs. An object count needs no decoding.
-    fn seen(&self, object: &Object) -> Value {
-        let number =
-            |name: &String| matches!(name.as_str(), "pods" | "count/pods") || usage::resource(name) != Some("pods");
-        match &*object.key.resource {
-            "pods" if self.scopes.is_empty() && self.hard.keys().all(number) => {
-                json!({"status": {"phase": object.facet.field("status.phase")}})
-            }
-            resource if usage::depends_on_content(resource) => object.value(),
-            _ => Value::Null,
-        }
+    fn limits_only_count(&self, resource: &str) -> bool {
+        let mut names = self.hard.keys().filter(|name| usage::resource(name) == Some(resource));
+        self.scopes.is_empty() && names.all(|name| name.strip_prefix("count/").unwrap_or(name) == resource)
+    }
+
+    /// Whether the quota counts the resource, and the object is in all its scopes.
+    fn applies_to(&self, resource: &str, object: &Value) -> bool {
+        let matches = usage::evaluator(resource).and_then(|evaluator| evaluator.matches_scope);
+        self.counts(resource) && self.scopes.iter().all(|scope| matches.is_some_and(|matches| matches(scope, object)))
+    }
+
+    /// Checks that a new object specifies the resources that the quota limits.
+    fn check_specified(&self, object: &ChargedObject<'_>) -> Result<(), String> {
+        let evaluator = usage::evaluator(object.resource).filter(|_| self.applies_to(object.resource, object.new));
+        let missing =
+            evaluator.map(|evaluator| (evaluator.missing_resources)(&self.hard, object.new)).unwrap_or_default();
+        if missing.is_empty() { Ok(()) } else { Err(format!("failed quota: {}: must specify {missing}", self.name)) }
     }
 
     /// Returns `status.used`, or recomputes the usage if the status is incomplete.
-    fn used(&self, list: List<'_>) -> Amounts {
-        if self.hard.keys().any(|name| !self.said.contains_key(name)) {
-            return self.counted(list);
+    fn used(&self, list: ListObjects<'_>) -> Amounts {
+        if self.hard.keys().any(|name| !self.recorded.contains_key(name)) {
+            return self.compute_usage(list);
         }
-        self.hard.keys().filter_map(|name| Some((name.clone(), *self.said.get(name)?))).collect()
+        self.hard.keys().filter_map(|name| Some((name.clone(), *self.recorded.get(name)?))).collect()
     }
 
     /// Returns the increase in usage that the changes cause.
-    fn more(&self, taken: &[ChargedObject<'_>]) -> Amounts {
-        let mut more = Amounts::new();
-        for change in taken.iter().filter(|change| self.counts(change.resource)) {
-            let before = change.old.map(|old| self.takes(change.resource, old)).unwrap_or_default();
-            for (name, amount) in self.takes(change.resource, change.new) {
+    fn increase(&self, objects: &[ChargedObject<'_>]) -> Amounts {
+        let mut increase = Amounts::new();
+        for change in objects.iter().filter(|change| self.counts(change.resource)) {
+            let before = change.old.map(|old| self.usage_of(change.resource, old)).unwrap_or_default();
+            for (name, amount) in self.usage_of(change.resource, change.new) {
                 let grown = amount.minus(before.get(&name).copied().unwrap_or(Quantity::ZERO));
                 if !grown.is_negative() && !grown.is_zero() {
-                    add(&mut more, &Amounts::from([(name, grown)]));
+                    add(&mut increase, &Amounts::from([(name, grown)]));
                 }
             }
         }
-        more
+        increase
     }
 
-    fn exceeded(&self, used: &Amounts, more: &Amounts) -> Result<Amounts, String> {
+    fn check_limits(&self, used: &Amounts, increase: &Amounts) -> Result<Amounts, String> {
         let mut sum = used.clone();
-        add(&mut sum, more);
+        add(&mut sum, increase);
         let over =
             |name: &&String| sum.get(*name).zip(self.hard.get(*name)).is_some_and(|(sum, hard)| sum.exceeds(hard));
-        let over: Vec<&String> = more.keys().filter(over).collect();
+        let over: Vec<&String> = increase.keys().filter(over).collect();
         if over.is_empty() {
             return Ok(sum);
         }
-        let told = |amounts: &Amounts| {
+        let describe = |amounts: &Amounts| {
             let one = |name: &&String| format!("{name}={}", amounts.get(*name).map_or("0".into(), Quantity::canonical));
             over.iter().map(one).collect::<Vec<_>>().join(",")
         };
-        let (name, requested, used, limited) = (&self.name, told(more), told(used), told(&self.hard));
+        let (name, requested, used, limited) = (&self.name, describe(increase), describe(used), describe(&self.hard));
         Err(format!("exceeded quota: {name}, requested: {requested}, used: {used}, limited: {limited}"))
     }
 }
@@ -142,22 +156,26 @@ impl Quota {
 ///
 /// # Errors
 /// Kubernetes' message for the first quota that rejects them.
-pub fn charge(quotas: &[Arc<Object>], taken: &[ChargedObject<'_>], list: List<'_>) -> Result<Vec<Write>, String> {
+pub fn charge(
+    quotas: &[Arc<Object>],
+    objects: &[ChargedObject<'_>],
+    list: ListObjects<'_>,
+) -> Result<Vec<Write>, String> {
     let mut writes = Vec::new();
     for object in quotas {
         let mut value = object.value();
         let quota = Quota::read(&value);
-        for new in taken.iter().filter(|change| change.old.is_none() && change.resource == "pods") {
-            complete(&quota, new.new)?;
+        for new in objects.iter().filter(|change| change.old.is_none()) {
+            quota.check_specified(new)?;
         }
-        let more = quota.more(taken);
-        if more.is_empty() {
+        let increase = quota.increase(objects);
+        if increase.is_empty() {
             continue;
         }
         // Add to the recorded usage, so that every charge changes the quota. An unchanged quota would keep its
         // revision, and a concurrent recount at that revision could undo the charge.
-        let used = quota.exceeded(&quota.used(list), &more)?;
-        put(&mut value, &used);
+        let used = quota.check_limits(&quota.used(list), &increase)?;
+        set_status(&mut value, &used);
         if let Ok(body) = crate::kinds::body(RESOURCE, &value) {
             let condition = Condition::Revision(object.revision);
             writes.push(Write { key: object.key.clone(), condition, change: Change::Put(body) });
@@ -169,11 +187,11 @@ pub fn charge(quotas: &[Arc<Object>], taken: &[ChargedObject<'_>], list: List<'_
 /// Recomputes usage and returns a write for each quota whose status is wrong. This releases the usage of deleted
 /// objects.
 #[must_use]
-pub fn recount(quotas: &[Arc<Object>], list: List<'_>) -> Vec<Write> {
+pub fn recount(quotas: &[Arc<Object>], list: ListObjects<'_>) -> Vec<Write> {
     let one = |object: &Arc<Object>| {
         let mut value = object.value();
-        let counted = Quota::read(&value).counted(list);
-        put(&mut value, &counted);
+        let counted = Quota::read(&value).compute_usage(list);
+        set_status(&mut value, &counted);
         let body = crate::kinds::body(RESOURCE, &value).ok()?;
         let condition = Condition::Revision(object.revision);
         let same = body.text == object.body().text;
@@ -184,15 +202,20 @@ pub fn recount(quotas: &[Arc<Object>], list: List<'_>) -> Vec<Write> {
 
 /// Returns how many objects like `new` the quotas allow, up to `wanted`, and the reason if they allow fewer.
 #[must_use]
-pub fn room(quotas: &[Arc<Object>], new: ChargedObject<'_>, wanted: usize, list: List<'_>) -> (usize, Option<String>) {
-    let (mut room, mut why) = (wanted, None);
+pub fn capacity(
+    quotas: &[Arc<Object>],
+    new: ChargedObject<'_>,
+    wanted: usize,
+    list: ListObjects<'_>,
+) -> (usize, Option<String>) {
+    let (mut capacity, mut detail) = (wanted, None);
     for object in quotas {
         let quota = Quota::read(&object.value());
-        if let (true, Err(missing)) = (new.resource == "pods", complete(&quota, new.new)) {
+        if let Err(missing) = quota.check_specified(&new) {
             return (0, Some(missing));
         }
-        let more = quota.more(&[new]);
-        if more.is_empty() {
+        let increase = quota.increase(&[new]);
+        if increase.is_empty() {
             continue;
         }
         let used = quota.used(list);
@@ -200,32 +223,29 @@ pub fn room(quotas: &[Arc<Object>], new: ChargedObject<'_>, wanted: usize, list:
             let (hard, used) = (quota.hard.get(name), used.get(name));
             hard.zip(used).map_or(0, |(hard, used)| hard.minus(*used).times(each))
         };
-        let left = more.iter().map(left).min().unwrap_or(room);
-        if left < room {
-            room = left;
+        let left = increase.iter().map(left).min().unwrap_or(capacity);
+        if left < capacity {
+            capacity = left;
             let mut then = used;
-            add(&mut then, &many(&more, room));
-            why = quota.exceeded(&then, &more).err();
+            add(&mut then, &multiply(&increase, capacity));
+            detail = quota.check_limits(&then, &increase).err();
         }
     }
-    (room, why)
+    (capacity, detail)
 }
 
-fn many(each: &Amounts, count: usize) -> Amounts {
+fn multiply(each: &Amounts, count: usize) -> Amounts {
     each.iter().map(|(name, amount)| (name.clone(), amount.by(count))).collect()
 }
 
-/// Checks that a pod specifies the requests and limits that the quota counts.
-fn complete(quota: &Quota, pod: &Value) -> Result<(), String> {
-    if !quota.counts("pods") || !quota.scopes.iter().all(|scope| scope.holds(pod)) {
-        return Ok(());
-    }
-    let missing = missing_resources(&quota.hard, pod);
-    if missing.is_empty() { Ok(()) } else { Err(format!("failed quota: {}: must specify {missing}", quota.name)) }
+/// Whether the usage of a resource depends on the content of its objects, so that an update can change it.
+#[must_use]
+pub fn depends_on_content(resource: &str) -> bool {
+    usage::evaluator(resource).is_some()
 }
 
 /// Sets `status.used`, and copies `spec.hard` to `status.hard`.
-pub fn put(quota: &mut Value, used: &Amounts) {
+pub fn set_status(quota: &mut Value, used: &Amounts) {
     let shown: Map<String, Value> =
         used.iter().map(|(name, amount)| (name.clone(), amount.canonical().into())).collect();
     let hard = match &quota["spec"]["hard"] {

@@ -90,7 +90,7 @@ impl std::fmt::Display for RecordError {
         match self {
             Self::Empty => f.write_str("the record is empty"),
             Self::Version(version) => write!(f, "the record has version {version}, this binary reads up to {VERSION}"),
-            Self::Damaged(why) => write!(f, "the record is damaged: {why}"),
+            Self::Damaged(error) => write!(f, "the record is damaged: {error}"),
         }
     }
 }
@@ -107,7 +107,7 @@ pub fn encode(entry: &Entry) -> Result<Bytes, RecordError> {
     let mut bytes = Vec::with_capacity(entry.commands.iter().map(size).sum());
     bytes.push(VERSION);
     let bytes = rkyv::api::high::to_bytes_in::<_, rancor::Error>(&v1, bytes);
-    bytes.map(Bytes::from).map_err(|why| RecordError::Damaged(why.to_string()))
+    bytes.map(Bytes::from).map_err(|error| RecordError::Damaged(error.to_string()))
 }
 
 /// Decodes an entry.
@@ -119,7 +119,7 @@ pub fn decode(bytes: &[u8]) -> Result<Entry, RecordError> {
     if *version != VERSION {
         return Err(RecordError::Version(*version));
     }
-    let damaged = |why: rancor::Error| RecordError::Damaged(why.to_string());
+    let damaged = |error: rancor::Error| RecordError::Damaged(error.to_string());
     let v1 = rkyv::from_bytes::<EntryV1, rancor::Error>(archive).map_err(damaged)?;
     let commands = v1.commands.into_iter().map(command).collect::<Result<_, _>>()?;
     Ok(Entry { time: Millis(v1.time), epoch: v1.epoch, commands })
@@ -142,14 +142,14 @@ fn size(command: &Command) -> usize {
 /// If it exceeds rkyv's offset range.
 pub fn encode_facet(facet: &Facet) -> Result<Vec<u8>, RecordError> {
     let archive = rkyv::to_bytes::<rancor::Error>(&facet_v1(facet));
-    archive.map(|bytes| bytes.to_vec()).map_err(|why| RecordError::Damaged(why.to_string()))
+    archive.map(|bytes| bytes.to_vec()).map_err(|error| RecordError::Damaged(error.to_string()))
 }
 
 /// # Errors
 /// If the bytes fail rkyv's check.
 pub fn decode_facet(bytes: &[u8]) -> Result<Facet, RecordError> {
     let v1 = rkyv::from_bytes::<FacetV1, rancor::Error>(bytes);
-    v1.map(facet).map_err(|why| RecordError::Damaged(why.to_string()))
+    v1.map(facet).map_err(|error| RecordError::Damaged(error.to_string()))
 }
 
 fn command_v1(command: &Command) -> CommandV1 {

@@ -33,7 +33,7 @@ pub fn label<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
 
 /// Evaluates one `{key, operator, values}` requirement of a label or node selector. A malformed one matches nothing.
 #[must_use]
-pub fn holds(requirement: &Value, labels: &Labels) -> bool {
+pub fn requirement_matches(requirement: &Value, labels: &Labels) -> bool {
     let label = label(labels, text(requirement, "key"));
     let values = list(requirement, "values");
     let named = || label.is_some_and(|label| values.iter().any(|value| value == label));
@@ -57,9 +57,9 @@ pub fn holds(requirement: &Value, labels: &Labels) -> bool {
 #[must_use]
 pub fn term_matches(term: &Value, name: &str, labels: &Labels) -> bool {
     let (expressions, fields) = (list(term, "matchExpressions"), list(term, "matchFields"));
-    let known = |field: &Value| text(field, "key") == NAME && holds(field, &[(NAME.into(), name.into())]);
+    let known = |field: &Value| text(field, "key") == NAME && requirement_matches(field, &[(NAME.into(), name.into())]);
     (!expressions.is_empty() || !fields.is_empty())
-        && expressions.iter().all(|requirement| holds(requirement, labels))
+        && expressions.iter().all(|requirement| requirement_matches(requirement, labels))
         && fields.iter().all(known)
 }
 
@@ -151,7 +151,7 @@ mod tests {
             (json!({"key": "zone", "operator": "Gt", "values": ["4"]}), false),
             (json!({"key": "zone", "operator": "Like"}), false),
         ] {
-            assert_eq!(holds(&requirement, &labels), want, "{requirement}");
+            assert_eq!(requirement_matches(&requirement, &labels), want, "{requirement}");
         }
     }
 

@@ -22,9 +22,9 @@ pub fn check_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, Statu
 /// # Errors
 /// 400 for a value of the wrong type.
 pub fn unknown_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, Status> {
-    read_fields(kind, value).map_err(|why| {
+    read_fields(kind, value).map_err(|error| {
         let message =
-            format!("{} in version {:?} cannot be handled as a {}: {why}", kind.kind, kind.version, kind.kind);
+            format!("{} in version {:?} cannot be handled as a {}: {error}", kind.kind, kind.version, kind.kind);
         Status::bad_request(message)
     })
 }
@@ -44,8 +44,8 @@ pub fn read_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, String
             if let (Some(message), Some(meta)) = (structure::message(structure::OBJECT_META), value.get_mut("metadata"))
                 && !meta.is_null()
             {
-                let gone = fields::check(message, meta)?;
-                unknown.extend(gone.into_iter().map(|path| format!("metadata.{path}")));
+                let removed = fields::check(message, meta)?;
+                unknown.extend(removed.into_iter().map(|path| format!("metadata.{path}")));
             }
             unknown
         }

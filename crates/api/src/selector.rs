@@ -44,7 +44,8 @@ impl LabelSelector {
             match parser.peek() {
                 Token::End if requirements.is_empty() => break,
                 Token::Bang | Token::Word(_) => {
-                    let wrong = |why: Status| bad_request(format!("unable to parse requirement: {}", why.message));
+                    let wrong =
+                        |detail: Status| bad_request(format!("unable to parse requirement: {}", detail.message));
                     requirements.push(parser.requirement().map_err(wrong)?);
                 }
                 found => {

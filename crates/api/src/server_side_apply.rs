@@ -58,7 +58,7 @@ pub fn apply(
 }
 
 /// Updates the managed fields of `new` after a write that is not an apply.
-pub fn note(schema: SchemaPath<'_>, old: Option<&Value>, new: &mut Value, writer: FieldManager<'_>) {
+pub fn record_update(schema: SchemaPath<'_>, old: Option<&Value>, new: &mut Value, writer: FieldManager<'_>) {
     let unset = json!({});
     let old = old.unwrap_or(&unset);
     // Omitted managed fields are kept; one empty entry clears them. A subresource cannot set them.

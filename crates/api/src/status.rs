@@ -98,14 +98,14 @@ impl Status {
     }
 
     #[must_use]
-    pub fn conflict(group: &str, plural: &str, name: &str, why: &str) -> Self {
-        let message = format!("Operation cannot be fulfilled on {} \"{name}\": {why}", qualified(group, plural));
+    pub fn conflict(group: &str, plural: &str, name: &str, detail: &str) -> Self {
+        let message = format!("Operation cannot be fulfilled on {} \"{name}\": {detail}", qualified(group, plural));
         Self::new(409, "Conflict", message).about(group, plural, name)
     }
 
     #[must_use]
-    pub fn forbidden(group: &str, plural: &str, name: &str, why: &str) -> Self {
-        let message = format!("{} \"{name}\" is forbidden: {why}", qualified(group, plural));
+    pub fn forbidden(group: &str, plural: &str, name: &str, detail: &str) -> Self {
+        let message = format!("{} \"{name}\" is forbidden: {detail}", qualified(group, plural));
         Self::new(403, "Forbidden", message).about(group, plural, name)
     }
 

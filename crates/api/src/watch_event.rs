@@ -13,7 +13,7 @@ pub enum EventType {
 /// The change made at one revision.
 #[derive(Clone, Debug)]
 pub struct WatchEvent {
-    pub act: EventType,
+    pub event_type: EventType,
     pub revision: Revision,
     /// The timestamp of the log entry.
     pub time: Millis,

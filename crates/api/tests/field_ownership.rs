@@ -3,7 +3,7 @@
 use api::kind::Kind;
 use api::server_side_apply::field_set::FieldSet;
 use api::server_side_apply::schema_path::SchemaPath;
-use api::server_side_apply::{FieldManager, apply, note};
+use api::server_side_apply::{FieldManager, apply, record_update};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -300,7 +300,7 @@ fn follow(shape: &Shape, operations: Vec<Operation>) {
                 model.update("updater", at, value.as_ref());
                 let mut new = built(shape, &model.live);
                 new["metadata"]["managedFields"] = live["metadata"]["managedFields"].clone();
-                note(place, Some(&live), &mut new, writer("updater", &version, false));
+                record_update(place, Some(&live), &mut new, writer("updater", &version, false));
                 live = new;
             }
         }

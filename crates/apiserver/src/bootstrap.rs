@@ -86,7 +86,7 @@ fn missing_policy_writes(view: &View) -> Result<Vec<Write>, Status> {
         let (condition, value) = match view.get_key(&key) {
             None => (Condition::Absent, Some(expected.clone())),
             Some(object) => {
-                (Condition::Revision(object.revision), bootstrap_policy::completed(expected, &object.value()))
+                (Condition::Revision(object.revision), bootstrap_policy::reconcile(expected, &object.value()))
             }
         };
         let Some(value) = value else { continue };

@@ -23,7 +23,7 @@ use crate::request::resolve;
 use crate::request::resource::{ResourceRequest, not_allowed};
 use crate::state::{ServerConfig, ServerState};
 use crate::{audit, authentication};
-use api::as_of::Moment;
+use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use api::user::UserInfo;
@@ -105,7 +105,7 @@ struct ParsedRequest<'a> {
     /// The path without the `/asof/<moment>` prefix.
     path: &'a str,
     query: Parameters,
-    as_of: Option<Moment>,
+    as_of: Option<AsOf>,
 }
 
 async fn serve(

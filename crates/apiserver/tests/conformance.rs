@@ -1,7 +1,7 @@
 //! Request sequences from Kubernetes' conformance tests and client-go that no other test covers.
 
 use crate::serve::{Reply, ask, standalone, with_pod};
-use api::codec::protobuf::encode::Printer;
+use api::codec::protobuf::encode::Encoder;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -262,7 +262,7 @@ async fn empty_texts_that_go_sends_are_kept_where_they_say_something() {
 async fn a_default_of_zero_is_a_default_in_every_form() {
     let server = standalone().await;
     let definition = definition();
-    let printer = Printer::of_kind("apiextensions.k8s.io/v1", "CustomResourceDefinition").expect("it is known");
+    let printer = Encoder::of_kind("apiextensions.k8s.io/v1", "CustomResourceDefinition").expect("it is known");
     let json = serde_json::to_vec(&definition).expect("JSON");
     let body = printer.object("apiextensions.k8s.io/v1", "CustomResourceDefinition", &json).expect("protobuf");
     let reply = ask(&server, "POST", DEFINITIONS, &[&format!("Content-Type: {PROTOBUF}")], body).await;

@@ -15,6 +15,7 @@ mod failure;
 mod helm;
 mod hosts;
 mod invalid_input;
+mod kind_names;
 #[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/kubeconfig.rs"]
 mod kubeconfig;

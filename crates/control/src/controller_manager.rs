@@ -160,14 +160,14 @@ fn decide_batch(
             continue;
         };
         let wake_at = decision.wake_at;
-        if decision.drafts.is_empty() {
+        if decision.commands.is_empty() {
             queue.finished(&item, wake_at, SubmitResult::Applied, now);
             continue;
         }
         let agent = format!("{name} {}", item.1);
         let read = view.revision();
         let commands: Vec<Command> = decision
-            .drafts
+            .commands
             .into_iter()
             .map(|draft| command(reconciler.actor(), agent.as_str().into(), cause, read, draft))
             .collect();

@@ -254,7 +254,7 @@ pub(crate) fn members(membership: &[MembershipEntry]) -> Vec<Value> {
 
 fn command(command: &CommandLine) -> Value {
     let changes = command.changes.iter().map(|change| {
-        let act = format!("{:?}", change.act).to_lowercase();
+        let act = format!("{:?}", change.event_type).to_lowercase();
         json!({"act": act, "key": change.key.to_string(), "revision": change.revision.0, "changed": change.changed})
     });
     let (result, error) = match &command.result {

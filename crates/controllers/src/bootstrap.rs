@@ -24,7 +24,7 @@ fn key() -> Key {
 fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let object = &event.object.key;
     let ours = matches!(&*object.resource, "namespaces" | CLASSES);
-    if ours && (event.act == EventType::Deleted || &*object.resource == "namespaces") {
+    if ours && (event.event_type == EventType::Deleted || &*object.resource == "namespaces") {
         vec![key()]
     } else {
         Vec::new()

@@ -18,7 +18,11 @@ const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
 pub(crate) const CONTROLLER: Controller = Controller { name: "certificate_cleaner", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
-    if &*event.object.key.resource == RESOURCE && event.act != EventType::Deleted { all(view) } else { Vec::new() }
+    if &*event.object.key.resource == RESOURCE && event.event_type != EventType::Deleted {
+        all(view)
+    } else {
+        Vec::new()
+    }
 }
 
 fn all(_view: &View) -> Vec<Key> {
@@ -31,7 +35,7 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
         let end = expires_at(object);
         if end > now {
             decision.wake(end);
-        } else if decision.drafts.len() < SWEEP_COMMANDS {
+        } else if decision.commands.len() < SWEEP_COMMANDS {
             decision.push(vec![remove(object)], "the request has expired");
         } else {
             decision.wake(now);

@@ -53,13 +53,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
         // A node's pod CIDR never changes.
-        NODES if event.act == EventType::Modified && view.get(SLICES, NAMESPACE, &slice_name(key)).is_some() => {
+        NODES if event.event_type == EventType::Modified && view.get(SLICES, NAMESPACE, &slice_name(key)).is_some() => {
             Vec::new()
         }
         NODES => vec![key.clone()],
         SLICES => node_of(&event.object).into_iter().collect(),
         SERVICES if *key == service() => all(view),
-        ADDRESSES if &*key.name == ADDRESS && event.act == EventType::Deleted => vec![service()],
+        ADDRESSES if &*key.name == ADDRESS && event.event_type == EventType::Deleted => vec![service()],
         "namespaces" if &*key.name == NAMESPACE => all(view),
         _ => Vec::new(),
     }

@@ -29,7 +29,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     // The resource of a custom object is the name of its definition.
     let name = if &*key.resource == RESOURCE { &key.name } else { &key.resource };
-    let matters = &*key.resource == RESOURCE || matches!(event.act, EventType::Added | EventType::Deleted);
+    let matters = &*key.resource == RESOURCE || matches!(event.event_type, EventType::Added | EventType::Deleted);
     let definition = view.get(RESOURCE, "", name).filter(|_| matters).filter(is_finalizing);
     let mut keys: Vec<Key> = definition.map(|definition| definition.key.clone()).into_iter().collect();
     if &*key.resource == RESOURCE {
@@ -82,7 +82,7 @@ fn accept_names(view: &View, definition: &Arc<Object>, now: Millis) -> Decision 
     for other in view.list(RESOURCE, None) {
         taken.add(&before, &other.value());
     }
-    names::update_status(&mut after, &taken, &now.rfc3339());
+    names::update_status(&mut after, &taken, now);
     if before == after {
         return Decision::idle();
     }

@@ -47,7 +47,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let mut keys: Vec<Key> = match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
         "pods" => {
-            let orphan = (event.act != EventType::Deleted && may_be_adopted(view, object)).then(|| object.key.clone());
+            let orphan =
+                (event.event_type != EventType::Deleted && may_be_adopted(view, object)).then(|| object.key.clone());
             controllers.chain(orphan).collect()
         }
         controller_revisions::RESOURCE => controllers.chain(adopters(view, object)).collect(),

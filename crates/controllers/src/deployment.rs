@@ -41,7 +41,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         SETS if object.facet.controller().is_none() => adopters(view, object),
         SETS => states.filter_map(|set| controller_key(set, "Deployment", RESOURCE)).collect(),
         // The strategy `Recreate` waits until the old pods are deleted.
-        "pods" if event.act == EventType::Deleted => {
+        "pods" if event.event_type == EventType::Deleted => {
             let set = controller_key(object, "ReplicaSet", SETS).and_then(|key| view.get_key(&key).cloned());
             set.and_then(|set| controller_key(&set, "Deployment", RESOURCE)).into_iter().collect()
         }

@@ -47,7 +47,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn resized(event: &WatchEvent) -> bool {
-    event.act == EventType::Deleted
+    event.event_type == EventType::Deleted
         || event.before.as_ref().is_none_or(|before| before.facet.generation != event.object.facet.generation)
 }
 

@@ -11,6 +11,7 @@ use api::command::Write;
 use api::decision::Decision;
 use api::injected_bugs::{Bug, injected};
 use api::kinds::conditions::{find, is_true};
+use api::kinds::core::pod::conditions::POD_READY;
 use api::object::Object;
 use api::object::key::Key;
 use api::unstructured::{at, flag, list, number, text};
@@ -189,7 +190,7 @@ fn endpoint(view: &View, service: &Value, pod: &Value) -> Option<Value> {
     }
     let terminating = !at(pod, "/metadata/deletionTimestamp").is_null();
     let publish = flag(service, "/spec/publishNotReadyAddresses");
-    let serving = find(pod, "Ready").is_some() && is_true(pod, "Ready");
+    let serving = find(pod, POD_READY).is_some() && is_true(pod, POD_READY);
     let mut endpoint = json!({
         "addresses": [address],
         "conditions": {"ready": publish || (serving && !terminating), "serving": serving || publish, "terminating": terminating},

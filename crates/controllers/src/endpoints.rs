@@ -9,6 +9,7 @@ use crate::limits::ENDPOINTS_ADDRESSES;
 use api::command::Write;
 use api::decision::Decision;
 use api::kinds::conditions::{find, is_true};
+use api::kinds::core::pod::conditions::POD_READY;
 use api::object::Object;
 use api::object::key::Key;
 use api::unstructured::{at, flag, list, set, text, unset};
@@ -134,7 +135,7 @@ fn labels(service: &Value) -> Map<String, Value> {
 fn triggered(old: Option<&Value>, service: &Value, pods: &[Value]) -> Option<String> {
     let Some(old) = old else { return Some(text(service, "/metadata/creationTimestamp").to_owned()) };
     let previous = text(at(old, "/metadata/annotations").get(TRIGGERED).unwrap_or(&Value::Null), "");
-    let times = pods.iter().filter_map(|pod| find(pod, "Ready")).map(|ready| text(ready, "/lastTransitionTime"));
+    let times = pods.iter().filter_map(|pod| find(pod, POD_READY)).map(|ready| text(ready, "/lastTransitionTime"));
     times.filter(|time| *time > previous).max().map(str::to_owned)
 }
 
@@ -147,7 +148,7 @@ fn subsets(service: &Value, pods: &[Value]) -> Vec<Value> {
     let mut by_port: BTreeMap<String, (Option<Value>, Addresses)> = BTreeMap::new();
     for pod in pods {
         let Some(address) = address(service, pod, publish) else { continue };
-        let ready = publish || is_true(pod, "Ready");
+        let ready = publish || is_true(pod, POD_READY);
         let name = (text(&address, "/ip").to_owned(), text(&address, "/targetRef/uid").to_owned());
         let wanted = list(service, "/spec/ports");
         let mut ports: Vec<Option<Value>> = wanted.iter().filter_map(|port| target(port, pod)).map(Some).collect();

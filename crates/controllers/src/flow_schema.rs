@@ -15,9 +15,9 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "flow_schema", keys
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
-        SCHEMAS if event.act != EventType::Deleted => vec![key.clone()],
+        SCHEMAS if event.event_type != EventType::Deleted => vec![key.clone()],
         // There are few schemas, so check all of them when a level is created or deleted.
-        LEVELS if event.act != EventType::Modified => all(view),
+        LEVELS if event.event_type != EventType::Modified => all(view),
         _ => Vec::new(),
     }
 }

@@ -33,7 +33,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let before = event.before.as_deref();
     let mut keys = Vec::new();
-    let deleted = event.act == EventType::Deleted;
+    let deleted = event.event_type == EventType::Deleted;
     let ending = |object: &Object| object.facet.deleting.is_some() && object.facet.finalizers;
     let owners_changed = before.is_none_or(|before| before.facet.owners != object.facet.owners);
     if !deleted && ((owners_changed && !object.facet.owners.is_empty()) || ending(object)) {

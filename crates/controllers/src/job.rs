@@ -37,7 +37,7 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "job", keys, all, d
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
-    let deleted = event.act == EventType::Deleted;
+    let deleted = event.event_type == EventType::Deleted;
     match &*object.key.resource {
         RESOURCE => {
             let mut keys = vec![object.key.clone()];

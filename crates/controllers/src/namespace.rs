@@ -40,10 +40,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     }
     // These events can change the remaining content of a terminating namespace.
     let matters = &*key.resource == RESOURCE
-        || matches!(event.act, EventType::Added | EventType::Deleted)
+        || matches!(event.event_type, EventType::Added | EventType::Deleted)
         || !event.object.facet.finalizers;
     let concerned = match view.get(RESOURCE, "", name) {
-        None => event.act != EventType::Deleted || &*key.resource == RESOURCE,
+        None => event.event_type != EventType::Deleted || &*key.resource == RESOURCE,
         Some(namespace) => matters && namespace.facet.deleting.is_some(),
     };
     if concerned { vec![Key::new(RESOURCE, "", name)] } else { Vec::new() }

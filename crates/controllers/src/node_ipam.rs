@@ -20,7 +20,7 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "node_ipam", keys, 
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     // A pod CIDR never changes. Only a new node needs one, and only a deleted node frees one.
-    let matters = &*event.object.key.resource == RESOURCE && event.act != api::watch_event::EventType::Modified;
+    let matters = &*event.object.key.resource == RESOURCE && event.event_type != api::watch_event::EventType::Modified;
     if matters { all(view) } else { Vec::new() }
 }
 

@@ -19,7 +19,7 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "node_lease", keys,
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
-    match (&*key.resource, event.act) {
+    match (&*key.resource, event.event_type) {
         (NODES, EventType::Added) => vec![key.clone()],
         (LEASES, EventType::Deleted) if &*key.namespace == NAMESPACE => vec![Key::new(NODES, "", &key.name)],
         ("namespaces", EventType::Added) if &*key.name == NAMESPACE => all(view),

@@ -9,7 +9,8 @@ use crate::limits::{EVICTION_SECONDS, PAUSED_EVICTION_MILLIS};
 use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
 use api::injected_bugs::{Bug, injected};
-use api::kinds::conditions::{StatusCondition, disrupt, find, is_true, put};
+use api::kinds::conditions::{StatusCondition, find, is_true, put};
+use api::kinds::core::pod::conditions::{CONTAINERS_READY, POD_READY, mark_disrupted};
 use api::object::Object;
 use api::object::key::Key;
 use api::revision::Millis;
@@ -41,8 +42,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let node = |pod: &Object| pod.facet.field("spec.nodeName").unwrap_or("").to_owned();
     match &*object.key.resource {
-        RESOURCE if event.act != EventType::Deleted => vec![object.key.clone()],
-        "pods" if event.act != EventType::Deleted => {
+        RESOURCE if event.event_type != EventType::Deleted => vec![object.key.clone()],
+        "pods" if event.event_type != EventType::Deleted => {
             // Only a newly bound pod has not been checked against the node's taints yet.
             let name = node(object);
             let new = event.before.as_ref().is_none_or(|before| node(before) != name);
@@ -182,7 +183,7 @@ fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &
         message: &message,
     };
     let mut disrupted = value.clone();
-    disrupt(&mut disrupted, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint", now);
+    mark_disrupted(&mut disrupted, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint", now);
     let writes = begin_deletion_as(pod, disrupted, now).into_iter().chain(events::write(view, value, report, now));
     decision.push(writes.collect(), "the pod does not tolerate the node's NoExecute taint any longer");
 }
@@ -197,10 +198,10 @@ fn mark_ready(
     decision: &mut Decision,
 ) {
     let mut event = None;
-    let marked = find(&value, "Ready").is_some_and(|ready| text(ready, "/reason") == NODE_NOT_READY);
-    if !node_ready && is_true(&value, "Ready") {
+    let marked = find(&value, POD_READY).is_some_and(|ready| text(ready, "/reason") == NODE_NOT_READY);
+    if !node_ready && is_true(&value, POD_READY) {
         let wanted = StatusCondition {
-            kind: "Ready",
+            kind: POD_READY,
             status: "False",
             reason: NODE_NOT_READY,
             message: "its node does not answer",
@@ -210,8 +211,8 @@ fn mark_ready(
         let report = KubernetesEvent { component: "node-controller", warning: true, reason: NODE_NOT_READY, message };
         event = events::write(view, &value, report, now);
     } else if node_ready && marked {
-        let status = if is_true(&value, "ContainersReady") { "True" } else { "False" };
-        put(&mut value, StatusCondition { kind: "Ready", status, reason: "", message: "" }, now, false);
+        let status = if is_true(&value, CONTAINERS_READY) { "True" } else { "False" };
+        put(&mut value, StatusCondition { kind: POD_READY, status, reason: "", message: "" }, now, false);
     } else {
         return;
     }

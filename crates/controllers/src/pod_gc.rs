@@ -7,7 +7,8 @@ use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{FINISHED_PODS_KEPT, MISSING_NODE_MILLIS, SWEEP_COMMANDS};
 use api::decision::Decision;
-use api::kinds::conditions::{disrupt, is_true};
+use api::kinds::conditions::is_true;
+use api::kinds::core::pod::conditions::mark_disrupted;
 use api::object::Object;
 use api::object::key::Key;
 use api::revision::Millis;
@@ -54,10 +55,10 @@ fn out_of_service(node: &Object) -> bool {
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        "nodes" if event.act == EventType::Deleted || out_of_service(object) => {
+        "nodes" if event.event_type == EventType::Deleted || out_of_service(object) => {
             view.list_by_field(RESOURCE, "spec.nodeName", &object.key.name).map(|pod| pod.key.clone()).collect()
         }
-        RESOURCE if event.act != EventType::Deleted => {
+        RESOURCE if event.event_type != EventType::Deleted => {
             let mut keys = Vec::new();
             if stranded(view, object) {
                 keys.push(object.key.clone());
@@ -99,7 +100,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         set(&mut value, &["status", "phase"], "Failed");
     }
     if !node(pod).is_empty() && view.get("nodes", "", node(pod)).is_none() {
-        disrupt(&mut value, "DeletionByPodGC", "PodGC: node no longer exists", now);
+        mark_disrupted(&mut value, "DeletionByPodGC", "PodGC: node no longer exists", now);
     }
     if text(&value, "/status/reason").is_empty() {
         set(&mut value, &["status", "reason"], "NodeLost");

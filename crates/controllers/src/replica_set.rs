@@ -81,7 +81,7 @@ impl SetKind {
                 let sets = states.into_iter().flatten().filter_map(|pod| controller_key(pod, self.kind, self.resource));
                 let mut keys: Vec<Key> = sets.collect();
                 keys.dedup();
-                if event.act != api::watch_event::EventType::Deleted && self.may_be_adopted(view, object) {
+                if event.event_type != api::watch_event::EventType::Deleted && self.may_be_adopted(view, object) {
                     keys.push(object.key.clone());
                 }
                 keys

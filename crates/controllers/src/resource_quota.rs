@@ -6,7 +6,7 @@ use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
 use api::decision::Decision;
 use api::object::key::Key;
-use api::quota::{Quota, RESOURCE, put};
+use api::quota::{Quota, RESOURCE, set_status};
 use api::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
@@ -15,13 +15,13 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "resource_quota", k
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
-    if &*key.resource == RESOURCE && event.act != EventType::Deleted {
-        let others = if event.act == EventType::Added { counting(view, key) } else { Vec::new() };
+    if &*key.resource == RESOURCE && event.event_type != EventType::Deleted {
+        let others = if event.event_type == EventType::Added { counting(view, key) } else { Vec::new() };
         return others.into_iter().chain([key.clone()]).collect();
     }
-    // Other resources are only counted, so an update cannot change their usage.
-    let looks = matches!(&*key.resource, "pods" | "services" | "persistentvolumeclaims");
-    if key.namespace.is_empty() || (event.act == EventType::Modified && !looks) {
+    if key.namespace.is_empty()
+        || (event.event_type == EventType::Modified && !api::quota::depends_on_content(&key.resource))
+    {
         return Vec::new();
     }
     counting(view, key)
@@ -41,7 +41,7 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key) else { return Decision::idle() };
     let mut value = object.value();
     let list = |resource: &str| view.list(resource, Some(&key.namespace)).cloned().collect();
-    let used = Quota::read(&value).counted(&list);
-    put(&mut value, &used);
+    let used = Quota::read(&value).compute_usage(&list);
+    set_status(&mut value, &used);
     Decision::one(replace(object, &value).into_iter().collect(), "recount the usage")
 }

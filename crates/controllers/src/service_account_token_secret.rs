@@ -21,8 +21,8 @@ fn holds_token(secret: &Object) -> bool {
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        RESOURCE if event.act != EventType::Deleted && holds_token(object) => vec![object.key.clone()],
-        "serviceaccounts" if event.act != EventType::Modified => {
+        RESOURCE if event.event_type != EventType::Deleted && holds_token(object) => vec![object.key.clone()],
+        "serviceaccounts" if event.event_type != EventType::Modified => {
             let all = view.list(RESOURCE, Some(&object.key.namespace)).filter(|secret| holds_token(secret));
             all.map(|secret| secret.key.clone()).collect()
         }

@@ -54,7 +54,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         && let Some(set) = set_by_pod_name(view, object)
     {
         // The name is free now, even if the deleted pod did not belong to the set.
-        if event.act == EventType::Deleted {
+        if event.event_type == EventType::Deleted {
             keys.push(set);
         } else if adoptable(object) {
             keys.push(object.key.clone());

@@ -27,9 +27,9 @@ fn going(object: &Object) -> bool {
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
-    let ending = event.act == EventType::Deleted || object.facet.deleting.is_some();
+    let ending = event.event_type == EventType::Deleted || object.facet.deleting.is_some();
     match &*object.key.resource {
-        CLAIMS | VOLUMES if event.act != EventType::Deleted && going(object) => vec![object.key.clone()],
+        CLAIMS | VOLUMES if event.event_type != EventType::Deleted && going(object) => vec![object.key.clone()],
         // A pod releases its claims when it is deleted, and its ephemeral claims when it has shut down.
         "pods" if ending && view.count(CLAIMS, Some(&object.key.namespace)) > 0 => {
             let pod = object.value();

@@ -18,7 +18,7 @@ const NAMESPACE: &str = "kube-system";
 pub(crate) const CONTROLLER: Controller = Controller { name: "token_cleaner", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
-    if event.act != EventType::Deleted && is_token(&event.object) { all(view) } else { Vec::new() }
+    if event.event_type != EventType::Deleted && is_token(&event.object) { all(view) } else { Vec::new() }
 }
 
 fn is_token(object: &Object) -> bool {
@@ -36,7 +36,7 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
         let Some(end) = expires(object) else { continue };
         if end > now {
             decision.wake(end);
-        } else if decision.drafts.len() < SWEEP_COMMANDS {
+        } else if decision.commands.len() < SWEEP_COMMANDS {
             decision.push(vec![remove(object)], "the token has expired");
         } else {
             decision.wake(now);

@@ -255,7 +255,7 @@ fn one_decision_makes_250_pods_and_the_next_goes_on() {
     let controller = cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
     let key = api::object::key::Key::new(SETS, "default", "d");
     let decision = controller.decision(Context { view: &view, now: cluster.now }, &key);
-    let made = decision.drafts.iter().flat_map(|draft| &draft.writes).filter(|write| &*write.key.resource == "pods");
+    let made = decision.commands.iter().flat_map(|draft| &draft.writes).filter(|write| &*write.key.resource == "pods");
     assert_eq!(made.count(), 250);
     cluster.settle();
     assert_eq!(counts(&cluster), [260, 260, 260, 260, 260, 0]);
@@ -271,8 +271,13 @@ fn heartbeats_of_nodes_wake_nobody() {
         let (view, time) = (cluster.view(), cluster.now);
         let object = view.get("nodes", "", "n1").cloned().expect("the node");
         let revision = object.revision;
-        let event =
-            api::watch_event::WatchEvent { act: api::watch_event::EventType::Modified, revision, time, object, before };
+        let event = api::watch_event::WatchEvent {
+            event_type: api::watch_event::EventType::Modified,
+            revision,
+            time,
+            object,
+            before,
+        };
         (controller.keys)(&event, &view).len()
     };
     assert_eq!(woken(&|node| node["status"]["conditions"][0]["lastHeartbeatTime"] = "2026-01-01T00:00:00Z".into()), 0);

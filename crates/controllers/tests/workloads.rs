@@ -310,18 +310,18 @@ fn no_command_is_larger_than_the_log_takes() {
     };
     assert!(
         decide("replica_set", &api::object::key::Key::new("replicasets.apps", "default", "large"), &view)
-            .drafts
+            .commands
             .is_empty()
     );
     cluster.update("replicasets.apps", "default", "large", |set| set["spec"]["replicas"] = 0.into());
     let view = cluster.view();
     let shed = decide("replica_set", &api::object::key::Key::new("replicasets.apps", "default", "large"), &view);
-    assert!(shed.drafts.iter().all(|draft| bytes(&draft.writes) < api::limits::ENTRY_BYTES_MAX / 2));
+    assert!(shed.commands.iter().all(|draft| bytes(&draft.writes) < api::limits::ENTRY_BYTES_MAX / 2));
     cluster.delete("namespaces", "", "default", "");
     let swept = decide("namespace", &api::object::key::Key::new("namespaces", "", "default"), &cluster.view());
     assert!(
-        swept.drafts.len() > 2
-            && swept.drafts.iter().all(|draft| bytes(&draft.writes) < api::limits::ENTRY_BYTES_MAX / 2)
+        swept.commands.len() > 2
+            && swept.commands.iter().all(|draft| bytes(&draft.writes) < api::limits::ENTRY_BYTES_MAX / 2)
     );
     cluster.settle();
     assert!(cluster.active("default").is_empty());
@@ -332,7 +332,7 @@ fn decided(cluster: &Cluster, controller: &str, resource: &str, name: &str, writ
     let controller = cluster::all().iter().find(|found| found.name == controller).expect("a controller");
     let key = api::object::key::Key::new(resource, "default", name);
     let decision = (controller.decide)(Context { view: &cluster.view(), now: cluster.now }, &key);
-    let writes = decision.drafts.iter().flat_map(|draft| &draft.writes);
+    let writes = decision.commands.iter().flat_map(|draft| &draft.writes);
     let put = writes.filter(|write| &*write.key.name == written && &*write.key.resource == SETS);
     let body = put.filter_map(|write| match &write.change {
         api::command::Change::Put(body) => Some(api::codec::json::value(&body.text).expect("an object")),

@@ -1,14 +1,15 @@
 //! Builds the writes for a scheduling result: the binding or the `Unschedulable` condition, and the Kubernetes Event.
 use crate::cluster::SCHEDULER_NAME;
 use crate::limits::MESSAGE_MILLIS;
-use crate::pod::{PodInfo, list, text};
+use crate::pod::{PodInfo, text};
 use api::admission::pod_topology_labels;
 use api::command::{Change, Condition, Write};
 use api::event_recorder::KubernetesEvent;
 use api::injected_bugs::{Bug, injected};
-use api::kinds::core::pod::qos::observe_generation;
+use api::kinds::conditions::{self, StatusCondition};
+use api::kinds::core::pod::conditions::{POD_SCHEDULED, mark_scheduled};
 use api::revision::Millis;
-use serde_json::{Value, json};
+use serde_json::Value;
 use store::view::View;
 
 /// Binds `pod` to `node`, on the condition that the pod has not changed.
@@ -16,14 +17,12 @@ pub(crate) fn bind(view: &View, pod: &PodInfo, node: &str, now: Millis) -> Vec<W
     let mut value = pod.value.clone();
     value["spec"]["nodeName"] = node.into();
     if let Some(node) = view.get("nodes", "", node) {
-        pod_topology_labels::stand(&mut value, node);
+        pod_topology_labels::copy_from_node(&mut value, node);
     }
     if let Some(status) = value["status"].as_object_mut() {
         status.remove("nominatedNodeName");
     }
-    let since =
-        json!({"type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now.rfc3339()});
-    put_condition(&mut value, since);
+    mark_scheduled(&mut value, now);
     let message = format!("Successfully assigned {}/{} to {node}", pod.object.key.namespace, pod.object.key.name);
     let report = KubernetesEvent { component: SCHEDULER_NAME, warning: false, reason: "Scheduled", message: &message };
     let Some(bound) = write(pod, &value) else { return Vec::new() };
@@ -38,10 +37,9 @@ pub(crate) fn mark_unschedulable(
     message: &str,
     now: Millis,
 ) -> (Vec<Write>, Option<Millis>) {
-    let old =
-        list(&pod.value["status"], "conditions").iter().find(|condition| text(condition, "type") == "PodScheduled");
+    let old = conditions::find(&pod.value, POD_SCHEDULED);
     let standing = old.filter(|old| text(old, "status") == "False" && text(old, "reason") == "Unschedulable");
-    let mut since = now.rfc3339();
+    let mut since = now;
     if let Some(standing) = standing {
         if text(standing, "message") == message {
             return (Vec::new(), None);
@@ -51,12 +49,11 @@ pub(crate) fn mark_unschedulable(
         if without_digits(text(standing, "message")) == without_digits(message) && due > now {
             return (Vec::new(), Some(due));
         }
-        text(standing, "lastTransitionTime").clone_into(&mut since);
+        since = Millis::parse(text(standing, "lastTransitionTime")).unwrap_or(now);
     }
     let mut value = pod.value.clone();
-    let condition = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message,
-        "lastProbeTime": now.rfc3339(), "lastTransitionTime": since});
-    put_condition(&mut value, condition);
+    let condition = StatusCondition { kind: POD_SCHEDULED, status: "False", reason: "Unschedulable", message };
+    conditions::replace(&mut value, condition, since, Some(now));
     let report = KubernetesEvent { component: SCHEDULER_NAME, warning: true, reason: "FailedScheduling", message };
     let Some(said) = write(pod, &value) else { return (Vec::new(), None) };
     ([said].into_iter().chain(report_write(view, &value, report, now)).collect(), None)
@@ -64,17 +61,6 @@ pub(crate) fn mark_unschedulable(
 
 fn without_digits(message: &str) -> String {
     message.chars().filter(|letter| !letter.is_ascii_digit()).collect()
-}
-
-fn put_condition(pod: &mut Value, mut condition: Value) {
-    observe_generation(pod, &mut condition);
-    if !pod["status"].is_object() {
-        pod["status"] = json!({});
-    }
-    let mut conditions = list(&pod["status"], "conditions").to_vec();
-    conditions.retain(|old| text(old, "type") != "PodScheduled");
-    conditions.push(condition);
-    pod["status"]["conditions"] = conditions.into();
 }
 
 fn write(pod: &PodInfo, value: &Value) -> Option<Write> {

@@ -131,13 +131,13 @@ impl Cluster {
     /// Applies one watch event. Events must arrive in order and without gaps.
     pub fn apply_event(&mut self, event: &WatchEvent) {
         match &*event.object.key.resource {
-            "nodes" if event.act == EventType::Deleted => self.drop_node(&event.object.key.name),
+            "nodes" if event.event_type == EventType::Deleted => self.drop_node(&event.object.key.name),
             "nodes" => self.put_node(&event.object),
             "pods" => {
                 if let Some(before) = &event.before {
                     self.drop_pod(before);
                 }
-                if event.act != EventType::Deleted {
+                if event.event_type != EventType::Deleted {
                     self.put_pod(&event.object);
                 }
             }

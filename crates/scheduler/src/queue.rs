@@ -22,7 +22,7 @@ pub(crate) fn affects_scheduling(event: &WatchEvent) -> bool {
         (node, pod.facet.labels.clone(), pod.facet.amounts.clone(), pod.facet.deleting.is_some())
     };
     let moved = || event.before.as_ref().is_none_or(|before| footprint(before) != footprint(&event.object));
-    event.act == EventType::Deleted || is_pending(&event.object) || moved()
+    event.event_type == EventType::Deleted || is_pending(&event.object) || moved()
 }
 
 /// Highest priority first, then the longest waiting.
@@ -40,7 +40,7 @@ pub(crate) fn decide(cluster: &mut Cluster, view: &View, now: Millis) -> Decisio
     // Free resources only shrink within a decision, so a failure also applies to equivalent pods.
     let mut unschedulable: BTreeMap<String, FilterFailures> = BTreeMap::new();
     for pod in sorted_pending_pods(cluster, view) {
-        if decision.drafts.len() >= COMMANDS_MAX {
+        if decision.commands.len() >= COMMANDS_MAX {
             decision.wake(now);
             break;
         }

@@ -87,10 +87,10 @@ impl TestCluster {
     fn settle(&mut self) {
         for _ in 0..20 {
             let decision = self.decide();
-            if decision.drafts.is_empty() {
+            if decision.commands.is_empty() {
                 return;
             }
-            for draft in decision.drafts {
+            for draft in decision.commands {
                 serde_json::from_str::<Value>(&draft.note).expect("a note is JSON");
                 let (outcome, _) = self.submit(draft.writes);
                 assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
@@ -156,7 +156,7 @@ fn a_pod_is_bound_to_the_emptiest_node_with_an_event() {
     world.put("nodes", node("small", "1"));
     world.put("nodes", node("large", "8"));
     world.put("pods", with(pod("a", "500m"), &["metadata", "generation"], json!(2)));
-    let note: Value = serde_json::from_str(&world.decide().drafts[0].note).expect("a note is JSON");
+    let note: Value = serde_json::from_str(&world.decide().commands[0].note).expect("a note is JSON");
     assert_eq!(note["node"], "large");
     assert_eq!(note["scores"].as_array().map(Vec::len), Some(2));
     world.settle();
@@ -246,7 +246,7 @@ fn refusals_are_reported_in_kubernetes_words() {
     let events: Vec<Value> = world.view().list("events", None).map(|event| event.value()).collect();
     assert!(events.iter().all(|event| event["reason"] == "FailedScheduling" && event["type"] == "Warning"));
     // The message is not written again until something changes.
-    assert!(world.decide().drafts.is_empty());
+    assert!(world.decide().commands.is_empty());
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn a_changed_count_alone_is_reported_again_only_after_a_while() {
     world.settle();
     world.put("nodes", node("n2", "100m"));
     let decision = world.decide();
-    assert!(decision.drafts.is_empty() && decision.wake_at.is_some());
+    assert!(decision.commands.is_empty() && decision.wake_at.is_some());
     world.now = decision.wake_at.expect("it asks to be woken").0;
     world.settle();
     assert_eq!(world.refusal("big"), "0/2 nodes are available: 2 Insufficient cpu.");
@@ -272,7 +272,7 @@ fn pods_of_others_are_left_alone() {
     let mut going = pod("going", "1");
     going["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
     world.put("pods", going);
-    assert!(world.decide().drafts.is_empty());
+    assert!(world.decide().commands.is_empty());
 }
 
 #[test]
@@ -448,8 +448,11 @@ fn a_pod_written_meanwhile_is_refused_alone() {
     let decision = world.decide();
     let changed = with(world.pod("a"), &["metadata", "labels"], json!({"app": "other"}));
     world.put("pods", changed);
-    let outcomes: Vec<bool> =
-        decision.drafts.into_iter().map(|draft| matches!(world.submit(draft.writes).0, Outcome::Done { .. })).collect();
+    let outcomes: Vec<bool> = decision
+        .commands
+        .into_iter()
+        .map(|draft| matches!(world.submit(draft.writes).0, Outcome::Done { .. }))
+        .collect();
     assert_eq!(outcomes, [false, true]);
     world.settle();
     assert_eq!((world.node_of("a").as_str(), world.node_of("b").as_str()), ("n1", "n1"));

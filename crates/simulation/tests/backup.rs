@@ -42,7 +42,7 @@ fn a_past_goes_on_with_its_beginning_and_without() {
         let uids: std::collections::BTreeSet<_> = reference
             .events
             .iter()
-            .filter(|event| event.act == EventType::Added)
+            .filter(|event| event.event_type == EventType::Added)
             .map(|event| event.object.uid)
             .collect();
         assert!(reference.views.values().last().expect("a view").all().all(|object| uids.contains(&object.uid)));

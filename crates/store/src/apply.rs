@@ -134,7 +134,7 @@ fn perform(
             continue;
         }
         let revision = state.view.revision.next();
-        let (act, object) = match &write.change {
+        let (event_type, object) = match &write.change {
             Change::Put(body) => {
                 let new_identity = || (uid(state.view.time, index, number, position), state.view.time);
                 let (uid, created) = before.as_ref().map_or_else(new_identity, |before| (before.uid, before.created));
@@ -152,7 +152,7 @@ fn perform(
         };
         state.view.revision = revision;
         objects.push(object.clone());
-        events.push(Arc::new(WatchEvent { act, revision, time: state.view.time, object, before }));
+        events.push(Arc::new(WatchEvent { event_type, revision, time: state.view.time, object, before }));
     }
     Outcome::Done { first, last: state.view.revision, objects }
 }

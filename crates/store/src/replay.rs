@@ -109,7 +109,7 @@ pub enum LineResult {
 /// One object that a command changed.
 #[derive(Clone, Debug)]
 pub struct ChangeLine {
-    pub act: EventType,
+    pub event_type: EventType,
     pub key: Key,
     pub revision: Revision,
     /// JSON pointers (RFC 6901) of the changed fields, at most `DIFFERENCES_MAX`. Empty for an added or deleted object.
@@ -193,10 +193,10 @@ fn command_line(command: &Command, outcome: &Outcome, again: bool, events: &[Arc
 
 fn change_line(event: &WatchEvent) -> ChangeLine {
     let mut changed = Vec::new();
-    if let (EventType::Modified, Some(before)) = (event.act, &event.before) {
+    if let (EventType::Modified, Some(before)) = (event.event_type, &event.before) {
         differences(&before.value(), &event.object.value(), &mut String::new(), &mut changed);
     }
-    ChangeLine { act: event.act, key: event.object.key.clone(), revision: event.revision, changed }
+    ChangeLine { event_type: event.event_type, key: event.object.key.clone(), revision: event.revision, changed }
 }
 
 /// Collects the JSON pointers of the fields that differ between two values, except for `resourceVersion`.

@@ -93,7 +93,7 @@ fn many(count: u64, index: u64) -> State {
         };
         let entry = api::command::Entry { time: api::revision::Millis(1), epoch: 1, commands: vec![command] };
         let events = apply(&mut state, index, &entry).events;
-        assert!(events.iter().all(|event| event.act == EventType::Added));
+        assert!(events.iter().all(|event| event.event_type == EventType::Added));
     }
     state
 }

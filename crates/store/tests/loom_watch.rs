@@ -17,7 +17,13 @@ fn event(revision: u64, resource: &str) -> Arc<WatchEvent> {
     let value = serde_json::json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "d"}});
     let body = api::kinds::body(resource, &value).expect("a body");
     let object = Arc::new(body.join(Key::new(resource, "d", "p"), Uid(1), Millis(1), Revision(revision)));
-    Arc::new(WatchEvent { act: EventType::Added, revision: Revision(revision), time: Millis(1), object, before: None })
+    Arc::new(WatchEvent {
+        event_type: EventType::Added,
+        revision: Revision(revision),
+        time: Millis(1),
+        object,
+        before: None,
+    })
 }
 
 /// Events 1 and 3 match, and event 2 does not. The watcher must have received all matching events up to its reported

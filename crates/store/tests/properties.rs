@@ -122,8 +122,8 @@ proptest! {
         let (after, applied) = fold(&entries);
         let mut net: BTreeMap<_, (Option<Arc<Object>>, Option<Arc<Object>>)> = BTreeMap::new();
         for event in applied[cut..].iter().flat_map(|applied| &applied.events) {
-            let WatchEvent { act, object, before, .. } = &**event;
-            let after = (*act != EventType::Deleted).then(|| object.clone());
+            let WatchEvent { event_type, object, before, .. } = &**event;
+            let after = (*event_type != EventType::Deleted).then(|| object.clone());
             net.entry(object.key.clone()).or_insert_with(|| (before.clone(), None)).1 = after;
         }
         let net: Vec<_> = net.into_values().filter(|(before, after)| before != after).collect();
@@ -181,10 +181,10 @@ proptest! {
                     if more.is_empty() {
                         break;
                     }
-                    told.extend(more.iter().map(|event| (event.revision, event.act, event.object.clone())));
+                    told.extend(more.iter().map(|event| (event.revision, event.event_type, event.object.clone())));
                 }
                 let rest = events.iter().filter(|event| event.revision.0 > revision);
-                prop_assert_eq!(told, rest.map(|event| (event.revision, event.act, event.object.clone())).collect::<Vec<_>>());
+                prop_assert_eq!(told, rest.map(|event| (event.revision, event.event_type, event.object.clone())).collect::<Vec<_>>());
             }
             for time in 999..1_000 + 3 * entries.len() as u64 {
                 let wanted = views.iter().rfind(|view| view.time().0 <= time).expect("the empty view at least");

@@ -19,7 +19,7 @@ pub fn json(bytes: &[u8]) {
     let again = codec::json::parse(&printed).expect("what was printed is read");
     assert_eq!(again.value, parsed.value, "the round trip changed the value");
     assert!(again.duplicates.is_empty());
-    let _ = codec::json::in_document_order(bytes, parsed.complaints());
+    let _ = codec::json::in_document_order(bytes, parsed.strict_errors());
     take(parsed.value);
 }
 
@@ -114,5 +114,5 @@ fn store(kind: &Kind, value: &Value) {
     let mut noted = stored;
     let writer =
         FieldManager { name: "m", api_version: "v1", subresource: "", time: "2026-01-01T00:00:00Z", force: false };
-    server_side_apply::note(SchemaPath::of(kind), None, &mut noted, writer);
+    server_side_apply::record_update(SchemaPath::of(kind), None, &mut noted, writer);
 }

@@ -11,7 +11,7 @@ const SECONDS: i64 = 300;
 
 fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     let writes = matches!(request.operation, Operation::Create | Operation::Update);
-    if !request.about("pods") || !writes || !pod["spec"].is_object() {
+    if !request.is_for("pods") || !writes || !pod["spec"].is_object() {
         return Ok(());
     }
     if !pod["spec"]["tolerations"].is_array() {

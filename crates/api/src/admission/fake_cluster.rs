@@ -17,7 +17,7 @@ pub(super) struct FakeCluster {
 impl FakeCluster {
     /// Adds an object, created one second after the previous one.
     pub(super) fn with(mut self, resource: &str, value: &Value) -> Self {
-        let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default().to_owned();
+        let text = |field: &str| value["metadata"][field].as_str().unwrap_or_default().to_owned();
         let key = crate::object::key::Key::new(resource, &text("namespace"), &text("name"));
         let mut value = value.clone();
         let kind = kind(resource);
@@ -49,7 +49,7 @@ impl FakeCluster {
         object: &mut Value,
     ) -> Result<AdmissionResponse, Status> {
         let kind = kind(resource);
-        let text = |member: &str| object["metadata"][member].as_str().unwrap_or_default().to_owned();
+        let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
         let (namespace, name) = (text("namespace"), text("name"));
         let request = AdmissionRequest {
             operation: if old.is_some() { Operation::Update } else { Operation::Create },

@@ -35,6 +35,6 @@ fn validate(request: &AdmissionRequest<'_>, claim: &Value, _: &mut AdmissionResp
     if grows && class(claim) == class(old) {
         return Ok(());
     }
-    let why = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize";
-    Err(request.forbidden(claim, why))
+    let detail = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize";
+    Err(request.forbidden(claim, detail))
 }

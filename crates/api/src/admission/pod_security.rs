@@ -23,15 +23,15 @@ const IGNORED_SUBRESOURCES: [&str; 8] =
 /// The maximum number of pods checked when a namespace's policy becomes stricter.
 const PODS_CHECKED_MAX: usize = 3_000;
 
-fn validate(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
+fn validate(request: &AdmissionRequest<'_>, object: &Value, response: &mut AdmissionResponse) -> Result<(), Status> {
     if !matches!(request.operation, Operation::Create | Operation::Update) {
         return Ok(());
     }
     match &*request.kind.resource {
-        "namespaces" if request.subresource.is_empty() => namespace(request, object, notes),
-        "pods" if !IGNORED_SUBRESOURCES.contains(&request.subresource) => pod(request, object, notes),
+        "namespaces" if request.subresource.is_empty() => namespace(request, object, response),
+        "pods" if !IGNORED_SUBRESOURCES.contains(&request.subresource) => pod(request, object, response),
         resource if request.subresource.is_empty() => match template(resource, object) {
-            Some(template) => evaluate(request, object, template, false, notes),
+            Some(template) => evaluate(request, object, template, false, response),
             None => Ok(()),
         },
         _ => Ok(()),
@@ -41,7 +41,7 @@ fn validate(request: &AdmissionRequest<'_>, object: &Value, notes: &mut Admissio
 /// Returns the pod template of a workload object.
 fn template<'a>(resource: &str, object: &'a Value) -> Option<PodParts<'a>> {
     let path = crate::kinds::strategy_of(resource).pod_template?;
-    let template = path.split('.').try_fold(object, |value, member| value.get(member))?;
+    let template = path.split('.').try_fold(object, |value, field| value.get(field))?;
     template.is_object().then(|| pod_parts(template))
 }
 
@@ -49,10 +49,10 @@ fn pod_parts(of: &Value) -> PodParts<'_> {
     PodParts { annotations: &of["metadata"]["annotations"], spec: &of["spec"] }
 }
 
-fn pod(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
+fn pod(request: &AdmissionRequest<'_>, object: &Value, response: &mut AdmissionResponse) -> Result<(), Status> {
     match request.old {
         Some(old) if request.operation == Operation::Update && !is_significant_update(old, object) => Ok(()),
-        _ => evaluate(request, object, pod_parts(object), true, notes),
+        _ => evaluate(request, object, pod_parts(object), true, response),
     }
 }
 
@@ -75,7 +75,7 @@ fn evaluate(
     object: &Value,
     pod: PodParts<'_>,
     enforced: bool,
-    notes: &mut AdmissionResponse,
+    response: &mut AdmissionResponse,
 ) -> Result<(), Status> {
     let Some(namespace) = request.cluster.get("namespaces", "", request.namespace) else { return Ok(()) };
     if !namespace.facet.labels.iter().any(|(name, _)| name.starts_with(PREFIX)) {
@@ -84,22 +84,22 @@ fn evaluate(
     let (policies, errors) = NamespacePolicies::of(&namespace.value()["metadata"]["labels"]);
     if let Some(first) = errors.first() {
         let message = format!("Failed to parse policy: {}: {}", first.field, first.message);
-        notes.audit.insert(format!("{PREFIX}error"), message);
+        response.audit.insert(format!("{PREFIX}error"), message);
     }
     if enforced {
-        notes.audit.insert(format!("{PREFIX}enforce-policy"), policies.enforce.to_string());
+        response.audit.insert(format!("{PREFIX}enforce-policy"), policies.enforce.to_string());
     }
     let against = |policy: LevelVersion| {
         let found = violations(policy, pod);
         (!found.is_empty()).then(|| format!("violate PodSecurity \"{policy}\": {}", describe(&found)))
     };
     if let Some(message) = against(policies.audit) {
-        notes.audit.insert(format!("{PREFIX}audit-violations"), format!("would {message}"));
+        response.audit.insert(format!("{PREFIX}audit-violations"), format!("would {message}"));
     }
     if let Some(message) = against(policies.enforce).filter(|_| enforced) {
         return Err(request.forbidden(object, &message.replacen("violate", "violates", 1)));
     }
-    notes.warnings.extend(against(policies.warn).map(|message| format!("would {message}")));
+    response.warnings.extend(against(policies.warn).map(|message| format!("would {message}")));
     Ok(())
 }
 
@@ -113,7 +113,7 @@ fn describe(violations: &[Violation]) -> String {
 }
 
 /// Validates a namespace's policy labels. If the policy becomes stricter, warns about existing pods that violate it.
-fn namespace(request: &AdmissionRequest<'_>, object: &Value, notes: &mut AdmissionResponse) -> Result<(), Status> {
+fn namespace(request: &AdmissionRequest<'_>, object: &Value, response: &mut AdmissionResponse) -> Result<(), Status> {
     let (new, errors) = NamespacePolicies::of(&object["metadata"]["labels"]);
     let old = request.old.map(|old| NamespacePolicies::of(&old["metadata"]["labels"]));
     if !errors.is_empty() && old.as_ref().is_none_or(|(_, before)| *before != errors) {
@@ -128,7 +128,7 @@ fn namespace(request: &AdmissionRequest<'_>, object: &Value, notes: &mut Admissi
     let (new, old) = (new.enforce, old.enforce);
     let laxer = new.version == old.version && new.level <= old.level;
     if new != old && new.level != SecurityLevel::Privileged && !laxer {
-        notes.warnings.extend(warn_about_existing_pods(request, text(&object["metadata"], "name"), new));
+        response.warnings.extend(warn_about_existing_pods(request, text(&object["metadata"], "name"), new));
     }
     Ok(())
 }

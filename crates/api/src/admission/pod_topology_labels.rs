@@ -15,13 +15,13 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     }
     let name = text(&pod["spec"], "nodeName");
     if let Some(node) = (!name.is_empty()).then(|| request.cluster.get("nodes", "", name)).flatten() {
-        stand(pod, &node);
+        copy_from_node(pod, &node);
     }
     Ok(())
 }
 
 /// Copies the node's topology labels to the pod. Binding calls this too.
-pub fn stand(pod: &mut Value, node: &Object) {
+pub fn copy_from_node(pod: &mut Value, node: &Object) {
     for label in LABELS {
         let Some(place) = node.facet.label(label) else { continue };
         if !pod["metadata"].is_object() {

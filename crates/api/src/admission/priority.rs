@@ -8,17 +8,17 @@ pub const PLUGIN: Plugin = Plugin { name: "Priority", admit: Some(admit), valida
 const CLASSES: &str = "priorityclasses.scheduling.k8s.io";
 
 fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
-    if !request.about("pods") || !pod["spec"].is_object() {
+    if !request.is_for("pods") || !pod["spec"].is_object() {
         return Ok(());
     }
     match request.operation {
         Operation::Create => set_priority(request, pod),
         // Keep the stored values if the client omits these fields.
         Operation::Update => {
-            for member in ["priority", "preemptionPolicy"] {
-                let had = request.old.and_then(|old| old["spec"].get(member)).filter(|had| !had.is_null());
-                if let Some(had) = had.filter(|_| pod["spec"][member].is_null()) {
-                    pod["spec"][member] = had.clone();
+            for field in ["priority", "preemptionPolicy"] {
+                let had = request.old.and_then(|old| old["spec"].get(field)).filter(|had| !had.is_null());
+                if let Some(had) = had.filter(|_| pod["spec"][field].is_null()) {
+                    pod["spec"][field] = had.clone();
                 }
             }
             Ok(())
@@ -32,26 +32,26 @@ fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), S
     let class = if name.is_empty() {
         default_class(request)
     } else {
-        let why = format!("no PriorityClass with name {name} was found");
+        let detail = format!("no PriorityClass with name {name} was found");
         let found = request.cluster.get(CLASSES, "", &name).map(|class| class.value());
-        Some(found.ok_or_else(|| request.forbidden(pod, &why))?)
+        Some(found.ok_or_else(|| request.forbidden(pod, &detail))?)
     };
     let computed = class.as_ref().and_then(|class| class["value"].as_i64()).unwrap_or(0);
     let asked = &pod["spec"]["priority"];
     if asked.as_i64().is_some_and(|asked| asked != computed) {
-        let why = format!(
+        let detail = format!(
             "the integer value of priority ({asked}) must not be provided in pod spec; priority admission controller computed {computed} from the given PriorityClass name"
         );
-        return Err(request.forbidden(pod, &why));
+        return Err(request.forbidden(pod, &detail));
     }
     let policy = class.as_ref().map(|class| text(class, "preemptionPolicy")).filter(|policy| !policy.is_empty());
     let policy = policy.unwrap_or("PreemptLowerPriority");
     let asked = text(&pod["spec"], "preemptionPolicy");
     if !asked.is_empty() && asked != policy {
-        let why = format!(
+        let detail = format!(
             "the string value of PreemptionPolicy ({asked}) must not be provided in pod spec; priority admission controller computed {policy} from the given PriorityClass name"
         );
-        return Err(request.forbidden(pod, &why));
+        return Err(request.forbidden(pod, &detail));
     }
     if let Some(class) = class.as_ref().filter(|_| name.is_empty()) {
         pod["spec"]["priorityClassName"] = class["metadata"]["name"].clone();
@@ -69,15 +69,15 @@ fn default_class(request: &AdmissionRequest<'_>) -> Option<Value> {
 
 fn validate(request: &AdmissionRequest<'_>, class: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
     let changes = matches!(request.operation, Operation::Create | Operation::Update);
-    if !request.about(CLASSES) || !changes || class["globalDefault"] != true {
+    if !request.is_for(CLASSES) || !changes || class["globalDefault"] != true {
         return Ok(());
     }
     let name = text(&class["metadata"], "name");
     match default_class(request).map(|other| other["metadata"]["name"].clone()) {
         Some(other) if request.operation == Operation::Create || other != json!(name) => {
             let other = other.as_str().unwrap_or_default();
-            let why = format!("PriorityClass {other} is already marked as default. Only one default can exist");
-            Err(request.forbidden(class, &why))
+            let detail = format!("PriorityClass {other} is already marked as default. Only one default can exist");
+            Err(request.forbidden(class, &detail))
         }
         _ => Ok(()),
     }

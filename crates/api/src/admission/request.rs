@@ -52,22 +52,22 @@ impl AdmissionRequest<'_> {
     /// Whether the request is `operation` on this storage resource, without a subresource.
     #[must_use]
     pub fn is(&self, operation: Operation, resource: &str) -> bool {
-        self.operation == operation && self.about(resource)
+        self.operation == operation && self.is_for(resource)
     }
 
     /// Whether the request is for this storage resource, without a subresource.
     #[must_use]
-    pub fn about(&self, resource: &str) -> bool {
+    pub fn is_for(&self, resource: &str) -> bool {
         self.subresource.is_empty() && &*self.kind.resource == resource
     }
 
     /// Builds the 403 of an admission plug-in. An object without a name is identified by its `generateName`.
     #[must_use]
-    pub fn forbidden(&self, object: &Value, why: &str) -> Status {
-        let said = |member: &str| object["metadata"][member].as_str().filter(|text| !text.is_empty());
+    pub fn forbidden(&self, object: &Value, detail: &str) -> Status {
+        let said = |field: &str| object["metadata"][field].as_str().filter(|text| !text.is_empty());
         let drawn = said("name").or_else(|| said("generateName")).unwrap_or("Unknown");
         let name = if self.name.is_empty() { drawn } else { self.name };
-        Status::forbidden(&self.kind.group, &self.kind.plural, name, why)
+        Status::forbidden(&self.kind.group, &self.kind.plural, name, detail)
     }
 }
 
@@ -96,14 +96,14 @@ pub struct Plugin {
 
 /// Returns a string field, or `""` if it is missing.
 #[must_use]
-pub fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value.get(member).and_then(Value::as_str).unwrap_or_default()
+pub fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    value.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// Returns a list field, or an empty slice if it is missing.
 #[must_use]
-pub fn items<'a>(value: &'a Value, member: &str) -> &'a [Value] {
-    value.get(member).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+pub fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
+    value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 /// An annotation of a decoded object; empty if there is none.

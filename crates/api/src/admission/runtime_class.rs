@@ -46,10 +46,10 @@ fn apply_scheduling(request: &AdmissionRequest<'_>, scheduling: &Value, pod: &mu
         let own = &pod["spec"]["nodeSelector"][key];
         if own.as_str().is_some_and(|own| Some(own) != value.as_str()) {
             let (theirs, own) = (value.as_str().unwrap_or_default(), own.as_str().unwrap_or_default());
-            let why = format!(
+            let detail = format!(
                 "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {theirs}; pod.spec.nodeSelector[{key}] = {own}"
             );
-            return Err(request.forbidden(pod, &why));
+            return Err(request.forbidden(pod, &detail));
         }
         if !pod["spec"]["nodeSelector"].is_object() {
             pod["spec"]["nodeSelector"] = json!({});
@@ -104,8 +104,8 @@ fn validate(request: &AdmissionRequest<'_>, pod: &Value, _: &mut AdmissionRespon
             Err(request.forbidden(pod, OVERHEAD_MISMATCH))
         }
         None if !overhead.is_null() => {
-            let why = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
-            Err(request.forbidden(pod, why))
+            let detail = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
+            Err(request.forbidden(pod, detail))
         }
         _ => Ok(()),
     }

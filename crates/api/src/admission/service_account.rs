@@ -17,8 +17,8 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     let name = service_account::of_pod(pod).to_owned();
     let Some(account) = request.cluster.get("serviceaccounts", request.namespace, &name) else {
         let namespace = request.namespace;
-        let why = format!("error looking up service account {namespace}/{name}: serviceaccount {name:?} not found");
-        return Err(request.forbidden(pod, &why));
+        let detail = format!("error looking up service account {namespace}/{name}: serviceaccount {name:?} not found");
+        return Err(request.forbidden(pod, &detail));
     };
     let suffix = suffix(request, pod);
     service_account::apply_to_pod(pod, &account.value(), &suffix);
@@ -27,7 +27,7 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
 
 /// Rejects a mirror pod that refers to a service account or a Secret.
 fn check_mirror_pod(request: &AdmissionRequest<'_>, pod: &Value) -> Result<(), Status> {
-    let named = |member: &str| pod["spec"][member].as_str().is_some_and(|name| !name.is_empty());
+    let named = |field: &str| pod["spec"][field].as_str().is_some_and(|name| !name.is_empty());
     if named("serviceAccountName") || named("serviceAccount") {
         return Err(request.forbidden(pod, "a mirror pod may not reference service accounts"));
     }
@@ -40,7 +40,7 @@ fn check_mirror_pod(request: &AdmissionRequest<'_>, pod: &Value) -> Result<(), S
 /// Returns the suffix of the token volume's name. It must be unique only within the pod, so it is derived from the
 /// pod's name.
 fn suffix(request: &AdmissionRequest<'_>, pod: &Value) -> String {
-    let said = |member: &str| pod["metadata"][member].as_str().unwrap_or_default();
+    let said = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
     let called = format!("{}/{}{}", request.namespace, said("name"), said("generateName"));
     let mut bits = [0; 8];
     bits.copy_from_slice(&blake3::hash(called.as_bytes()).as_bytes()[..8]);

@@ -26,7 +26,7 @@ pub(crate) fn readable(value: &Value) -> bool {
 fn within(value: &Value, left: usize) -> bool {
     match value {
         Value::Array(items) => left > 0 && items.iter().all(|item| within(item, left - 1)),
-        Value::Object(members) => left > 0 && members.values().all(|member| within(member, left - 1)),
+        Value::Object(members) => left > 0 && members.values().all(|field| within(field, left - 1)),
         _ => true,
     }
 }

@@ -3,7 +3,7 @@ mod invalid_unicode;
 mod syntax_error;
 
 use crate::codec::parsed::{DocumentSeed, Parsed};
-use crate::limits::{COMPLAINTS_MAX, JSON_DEPTH_MAX};
+use crate::limits::{JSON_DEPTH_MAX, STRICT_ERRORS_MAX};
 use crate::status::Status;
 use serde::de::DeserializeSeed as _;
 use serde_json::Value;
@@ -45,29 +45,29 @@ fn parse_nested(bytes: &[u8]) -> Result<Parsed, serde_json::Error> {
 /// Sorts strict decoding errors (`unknown field "…"`, `duplicate field "…"`) by position in the document, as Kubernetes
 /// does, and truncates them to the limit. If the body is not JSON, the order is unchanged.
 #[must_use]
-pub fn in_document_order(bytes: &[u8], mut complaints: Vec<String>) -> Vec<String> {
-    if complaints.len() < 2 {
-        return complaints;
+pub fn in_document_order(bytes: &[u8], mut errors: Vec<String>) -> Vec<String> {
+    if errors.len() < 2 {
+        return errors;
     }
-    let paths: Vec<String> = complaints.iter().map(|complaint| quoted_path(complaint).to_owned()).collect();
+    let paths: Vec<String> = errors.iter().map(|message| quoted_path(message).to_owned()).collect();
     let mut positions = positions::FieldPositions::of(&paths);
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     if serde::de::DeserializeSeed::deserialize(&mut positions, &mut deserializer).is_ok() {
         // The second occurrence is the duplicate.
-        complaints.sort_by_cached_key(|complaint| {
-            positions.nth(quoted_path(complaint), usize::from(complaint.starts_with("duplicate")))
+        errors.sort_by_cached_key(|message| {
+            positions.nth(quoted_path(message), usize::from(message.starts_with("duplicate")))
         });
     }
-    complaints.truncate(COMPLAINTS_MAX);
-    complaints
+    errors.truncate(STRICT_ERRORS_MAX);
+    errors
 }
 
-fn quoted_path(complaint: &str) -> &str {
-    complaint.split_once('"').map_or("", |(_, rest)| rest.trim_end_matches('"'))
+fn quoted_path(message: &str) -> &str {
+    message.split_once('"').map_or("", |(_, rest)| rest.trim_end_matches('"'))
 }
 
 mod positions {
-    use crate::limits::PLACE_BYTES_MAX;
+    use crate::limits::FIELD_PATH_BYTES_MAX;
     use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
     use std::collections::{BTreeMap, BTreeSet};
     use std::fmt::{self, Write as _};
@@ -167,7 +167,7 @@ mod positions {
                 }
                 self.path.push_str(&name);
                 self.note();
-                if self.path.len() > PLACE_BYTES_MAX {
+                if self.path.len() > FIELD_PATH_BYTES_MAX {
                     map.next_value::<IgnoredAny>()?;
                 } else {
                     map.next_value_seed(&mut *self)?;
@@ -212,14 +212,14 @@ mod tests {
         let members: Vec<String> = (0..20_000).map(|at| format!("\"m{at}\":0,\"m{at}\":0")).collect();
         let body = format!("{{\"{}\":{{{}}}}}", "x".repeat(300), members.join(","));
         let parsed = parse(body.as_bytes()).expect("JSON");
-        assert_eq!(parsed.duplicates.len(), crate::limits::COMPLAINTS_MAX);
+        assert_eq!(parsed.duplicates.len(), crate::limits::STRICT_ERRORS_MAX);
         let errors = (0..20_000).rev().map(|at| format!("unknown field \"{}.m{at}\"", "x".repeat(300))).collect();
         let errors = in_document_order(body.as_bytes(), errors);
-        assert_eq!(errors.len(), crate::limits::COMPLAINTS_MAX);
+        assert_eq!(errors.len(), crate::limits::STRICT_ERRORS_MAX);
         assert!(errors[1].ends_with(".m1\""), "{}", errors[1]);
         let long = format!("{{\"{}\":{{\"a\":0,\"a\":0}}}}", "x".repeat(1_000_000));
         let duplicates = parse(long.as_bytes()).expect("JSON").duplicates;
-        assert!(duplicates.len() == 1 && duplicates[0].len() <= crate::limits::PLACE_BYTES_MAX);
+        assert!(duplicates.len() == 1 && duplicates[0].len() <= crate::limits::FIELD_PATH_BYTES_MAX);
     }
 
     #[test]

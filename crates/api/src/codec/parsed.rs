@@ -1,6 +1,6 @@
 //! A decoded JSON or YAML document and its duplicate fields. The last duplicate wins.
-use crate::limits::COMPLAINTS_MAX;
 use crate::validation::path::truncate;
+use crate::limits::STRICT_ERRORS_MAX;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
@@ -16,7 +16,7 @@ pub struct Parsed {
 impl Parsed {
     /// Returns the strict decoding errors: `duplicate field "spec.replicas"`.
     #[must_use]
-    pub fn complaints(&self) -> Vec<String> {
+    pub fn strict_errors(&self) -> Vec<String> {
         self.duplicates.iter().map(|path| format!("duplicate field \"{path}\"")).collect()
     }
 }
@@ -140,7 +140,7 @@ impl<'de> Visitor<'de> for ValueSeed {
         let (inner, mut items, mut duplicates) = (self.inner()?, Vec::new(), Vec::new());
         while let Some(ParsedValue(item)) = list.next_element_seed(inner)? {
             let at = items.len();
-            let capacity = COMPLAINTS_MAX - duplicates.len();
+            let capacity = STRICT_ERRORS_MAX - duplicates.len();
             duplicates.extend(item.duplicates.into_iter().take(capacity).map(|path| truncate(format!("[{at}]{path}"))));
             items.push(item.value);
         }
@@ -150,14 +150,14 @@ impl<'de> Visitor<'de> for ValueSeed {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ParsedValue, A::Error> {
         let (inner, mut members, mut duplicates) = (self.inner()?, Map::new(), Vec::new());
         while let Some(name) = map.next_key::<String>()? {
-            let ParsedValue(member) = map.next_value_seed(inner)?;
-            let capacity = COMPLAINTS_MAX - duplicates.len();
+            let ParsedValue(field) = map.next_value_seed(inner)?;
+            let capacity = STRICT_ERRORS_MAX - duplicates.len();
             duplicates
-                .extend(member.duplicates.into_iter().take(capacity).map(|path| truncate(format!(".{name}{path}"))));
-            if members.contains_key(&name) && duplicates.len() < COMPLAINTS_MAX {
+                .extend(field.duplicates.into_iter().take(capacity).map(|path| truncate(format!(".{name}{path}"))));
+            if members.contains_key(&name) && duplicates.len() < STRICT_ERRORS_MAX {
                 duplicates.push(truncate(format!(".{name}")));
             }
-            members.insert(name, member.value);
+            members.insert(name, field.value);
         }
         Ok(ParsedValue(Parsed { value: Value::Object(members), duplicates }))
     }

@@ -1,7 +1,7 @@
 //! Converts between YAML and JSON values. Only the first document of a stream is read.
 mod lines;
 
-pub use lines::twice;
+pub use lines::duplicate_lines;
 
 use crate::codec::depth;
 use crate::codec::json;
@@ -20,8 +20,8 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
     {
         return Ok(parsed);
     }
-    let bad = |why: String| Status::bad_request(format!("error converting YAML to JSON: {why}"));
-    let text = std::str::from_utf8(bytes).map_err(|why| bad(why.to_string()))?;
+    let bad = |error: String| Status::bad_request(format!("error converting YAML to JSON: {error}"));
+    let text = std::str::from_utf8(bytes).map_err(|error| bad(error.to_string()))?;
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::PassThrough,
         with_snippet: false,
@@ -35,7 +35,7 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
         },
     };
     let parsed: Parsed =
-        serde_saphyr::from_str_with_options(first_document(text), options).map_err(|why| bad(why.to_string()))?;
+        serde_saphyr::from_str_with_options(first_document(text), options).map_err(|error| bad(error.to_string()))?;
     if depth::readable(&parsed.value) { Ok(parsed) } else { Err(bad("it nests too deeply".into())) }
 }
 
@@ -59,7 +59,7 @@ fn first_document(text: &str) -> &str {
 /// # Errors
 /// 500 if the value has no YAML form.
 pub fn print(value: &Value) -> Result<String, Status> {
-    serde_saphyr::to_string(value).map_err(|why| Status::internal(format!("the object has no YAML form: {why}")))
+    serde_saphyr::to_string(value).map_err(|error| Status::internal(format!("the object has no YAML form: {error}")))
 }
 
 #[cfg(test)]

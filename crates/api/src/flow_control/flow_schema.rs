@@ -42,7 +42,7 @@ struct ResourceRule {
 
 /// The user who sent the request.
 #[derive(Clone, Copy, Debug)]
-pub struct Who<'a> {
+pub struct Requester<'a> {
     pub user: &'a str,
     pub groups: &'a [Box<str>],
 }
@@ -63,8 +63,10 @@ impl FlowSchema {
 
     /// Whether any rule matches the user and the request.
     #[must_use]
-    pub fn takes(&self, who: Who<'_>, attempt: &AuthorizationAttributes<'_>) -> bool {
-        self.rules.iter().any(|rule| rule.subjects.iter().any(|subject| subject.is(who)) && rule.covers(attempt))
+    pub fn matches(&self, requester: Requester<'_>, attributes: &AuthorizationAttributes<'_>) -> bool {
+        self.rules
+            .iter()
+            .any(|rule| rule.subjects.iter().any(|subject| subject.is(requester)) && rule.covers(attributes))
     }
 }
 
@@ -78,19 +80,19 @@ impl RulesWithSubjects {
         }
     }
 
-    fn covers(&self, attempt: &AuthorizationAttributes<'_>) -> bool {
-        if attempt.path.is_empty() {
-            return self.resources.iter().any(|rule| rule.covers(attempt));
+    fn covers(&self, attributes: &AuthorizationAttributes<'_>) -> bool {
+        if attributes.path.is_empty() {
+            return self.resources.iter().any(|rule| rule.covers(attributes));
         }
-        let below = |start: &str| start.ends_with('/') && attempt.path.starts_with(start);
-        let covers = |url: &str| matches(url, attempt.path) || url.strip_suffix('*').is_some_and(below);
-        self.paths.iter().any(|(verbs, urls)| has(verbs, attempt.verb) && urls.iter().any(|url| covers(url)))
+        let below = |start: &str| start.ends_with('/') && attributes.path.starts_with(start);
+        let covers = |url: &str| matches(url, attributes.path) || url.strip_suffix('*').is_some_and(below);
+        self.paths.iter().any(|(verbs, urls)| has(verbs, attributes.verb) && urls.iter().any(|url| covers(url)))
     }
 }
 
 impl Subject {
     fn of(subject: &Value) -> Option<Self> {
-        let text = |member: &str, name: &str| subject[member][name].as_str().unwrap_or_default().into();
+        let text = |field: &str, name: &str| subject[field][name].as_str().unwrap_or_default().into();
         match subject["kind"].as_str()? {
             "User" => Some(Self::User(text("user", "name"))),
             "Group" => Some(Self::Group(text("group", "name"))),
@@ -102,12 +104,13 @@ impl Subject {
         }
     }
 
-    fn is(&self, who: Who<'_>) -> bool {
+    fn is(&self, requester: Requester<'_>) -> bool {
         match self {
-            Self::User(name) => matches(name, who.user),
-            Self::Group(name) => &**name == "*" || who.groups.contains(name),
+            Self::User(name) => matches(name, requester.user),
+            Self::Group(name) => &**name == "*" || requester.groups.contains(name),
             Self::ServiceAccount { namespace, name } => {
-                let account = who.user.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
+                let account =
+                    requester.user.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
                 account.is_some_and(|account| account.0 == &**namespace && matches(name, account.1))
             }
         }
@@ -125,16 +128,16 @@ impl ResourceRule {
         }
     }
 
-    fn covers(&self, attempt: &AuthorizationAttributes<'_>) -> bool {
-        let wanted = (attempt.resource, attempt.subresource);
+    fn covers(&self, attributes: &AuthorizationAttributes<'_>) -> bool {
+        let wanted = (attributes.resource, attributes.subresource);
         let names = |known: &str| known == "*" || known.split_once('/').unwrap_or((known, "")) == wanted;
-        let placed = match attempt.namespace {
+        let placed = match attributes.namespace {
             "" => self.cluster_scope,
             namespace => has(&self.namespaces, namespace),
         };
         placed
-            && has(&self.verbs, attempt.verb)
-            && has(&self.groups, attempt.group)
+            && has(&self.verbs, attributes.verb)
+            && has(&self.groups, attributes.group)
             && self.resources.iter().any(|known| names(known))
     }
 }

@@ -1,5 +1,5 @@
 //! Tests that the default flow schemas are valid and classify requests as Kubernetes does.
-use super::{FlowSchema, LEVELS, SCHEMAS, Who, objects};
+use super::{FlowSchema, LEVELS, Requester, SCHEMAS, objects};
 use crate::authorization::AuthorizationAttributes;
 use crate::kinds::registry::KindRegistry;
 use serde_json::Value;
@@ -37,7 +37,7 @@ fn a_request_belongs_to_the_first_that_takes_it() {
     };
     let path = |path| AuthorizationAttributes { verb: "get", path, ..AuthorizationAttributes::default() };
     let status = AuthorizationAttributes { subresource: "status", ..read("nodes", "") };
-    for (user, groups, attempt, want) in [
+    for (user, groups, attributes, want) in [
         ("admin", &["system:masters", "system:authenticated"][..], read("pods", "n"), "exempt"),
         ("ann", &["system:authenticated"], read("pods", "n"), "global-default"),
         ("ann", &["system:authenticated"], path("/healthz"), "probes"),
@@ -58,14 +58,14 @@ fn a_request_belongs_to_the_first_that_takes_it() {
         ("system:serviceaccount:a:x", &["system:serviceaccounts"], read("pods", "n"), "service-accounts"),
     ] {
         let groups: Vec<Box<str>> = groups.iter().map(|group| (*group).into()).collect();
-        let who = Who { user, groups: &groups };
-        let found = flows.iter().find(|flow| flow.takes(who, &attempt)).map(|flow| &*flow.name);
-        assert_eq!(found, Some(want), "{user} {attempt:?}");
+        let requester = Requester { user, groups: &groups };
+        let found = flows.iter().find(|flow| flow.matches(requester, &attributes)).map(|flow| &*flow.name);
+        assert_eq!(found, Some(want), "{user} {attributes:?}");
     }
 }
 
 #[test]
 fn what_is_no_schema_takes_nothing() {
-    let who = Who { user: "u", groups: &[] };
-    assert!(!FlowSchema::of(&Value::Null).takes(who, &AuthorizationAttributes::default()));
+    let requester = Requester { user: "u", groups: &[] };
+    assert!(!FlowSchema::of(&Value::Null).matches(requester, &AuthorizationAttributes::default()));
 }

@@ -38,17 +38,17 @@ pub fn quoted(text: &str) -> String {
 
 /// Formats decoded JSON like `%v`: `map[a:[1 <nil>]]`.
 #[must_use]
-pub fn plain(value: &Value) -> String {
+pub fn format_value(value: &Value) -> String {
     let joined = |parts: Vec<String>| parts.join(" ");
     match value {
         Value::Null => "<nil>".into(),
         Value::String(text) => text.clone(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
-        Value::Array(items) => format!("[{}]", joined(items.iter().map(plain).collect())),
+        Value::Array(items) => format!("[{}]", joined(items.iter().map(format_value).collect())),
         Value::Object(members) => {
             let mut members: Vec<_> = members.iter().collect();
             members.sort_by_key(|(name, _)| *name);
-            let parts = members.into_iter().map(|(name, value)| format!("{name}:{}", plain(value)));
+            let parts = members.into_iter().map(|(name, value)| format!("{name}:{}", format_value(value)));
             format!("map[{}]", joined(parts.collect()))
         }
     }
@@ -56,13 +56,13 @@ pub fn plain(value: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{plain, quoted};
+    use super::{format_value, quoted};
     use serde_json::json;
 
     #[test]
     fn a_value_is_printed_as_go_prints_it() {
         let value = json!({"b": [1, null, "x y"], "a": {"c": true}});
-        assert_eq!(plain(&value), "map[a:map[c:true] b:[1 <nil> x y]]");
+        assert_eq!(format_value(&value), "map[a:map[c:true] b:[1 <nil> x y]]");
     }
 
     #[test]

@@ -15,12 +15,12 @@ pub struct StatusCondition<'a> {
 
 /// The condition of type `kind`.
 pub fn find<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
-    list(object, "/status/conditions").iter().find(|condition| text(condition, "/type") == kind)
+    object["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)
 }
 
 /// Whether the condition of type `kind` has status `True`.
 pub fn is_true(object: &Value, kind: &str) -> bool {
-    find(object, kind).is_some_and(|condition| text(condition, "/status") == "True")
+    find(object, kind).is_some_and(|condition| condition["status"] == "True")
 }
 
 /// Sets a condition. `lastTransitionTime` changes only when the status changes. An equal condition is left untouched,
@@ -35,17 +35,9 @@ pub fn put(object: &mut Value, wanted: StatusCondition<'_>, now: Millis, update_
         Some(old) if same("/status", wanted.status) => text(old, "/lastTransitionTime").to_owned(),
         _ => now.rfc3339(),
     };
-    let mut condition = json!({"type": wanted.kind, "status": wanted.status, "lastTransitionTime": since});
-    for (member, text) in [("reason", wanted.reason), ("message", wanted.message)] {
-        if !text.is_empty() {
-            condition[member] = text.into();
-        }
-    }
+    let mut condition = build(object, wanted, &since);
     if update_time {
         condition["lastUpdateTime"] = now.rfc3339().into();
-    }
-    if text(object, "/kind") == "Pod" {
-        crate::kinds::core::pod::qos::observe_generation(object, &mut condition);
     }
     let mut conditions = list(object, "/status/conditions").to_vec();
     match conditions.iter_mut().find(|condition| text(condition, "/type") == wanted.kind) {
@@ -55,9 +47,14 @@ pub fn put(object: &mut Value, wanted: StatusCondition<'_>, now: Millis, update_
     set(object, &["status", "conditions"], conditions);
 }
 
-/// Sets `DisruptionTarget` on a pod that is terminated for an external reason (KEP-3329).
-pub fn disrupt(pod: &mut Value, reason: &str, message: &str, now: Millis) {
-    put(pod, StatusCondition { kind: "DisruptionTarget", status: "True", reason, message }, now, false);
+/// Sets a pod condition with explicit times, as scheduling and eviction do. Unlike [`put`], it always writes, includes
+/// `lastProbeTime` (null for `None`), and moves the condition to the end of the list.
+pub fn replace(pod: &mut Value, wanted: StatusCondition<'_>, since: Millis, probed: Option<Millis>) {
+    let mut condition = build(pod, wanted, &since.rfc3339());
+    condition["lastProbeTime"] = probed.map(Millis::rfc3339).into();
+    let others = pod["status"]["conditions"].as_array().into_iter().flatten().filter(|old| old["type"] != wanted.kind);
+    let conditions: Vec<Value> = others.cloned().chain([condition]).collect();
+    set(pod, &["status", "conditions"], conditions);
 }
 
 /// Sets only the `lastUpdateTime` of a condition.
@@ -69,9 +66,33 @@ pub fn touch(object: &mut Value, kind: &str, now: Millis) {
     set(object, &["status", "conditions"], conditions);
 }
 
+fn build(object: &Value, wanted: StatusCondition<'_>, since: &str) -> Value {
+    let mut condition = json!({"type": wanted.kind, "status": wanted.status, "lastTransitionTime": since});
+    for (field, text) in [("reason", wanted.reason), ("message", wanted.message)] {
+        if !text.is_empty() {
+            condition[field] = text.into();
+        }
+    }
+    // A pod's conditions record the generation that they describe (KEP-5067).
+    if let Some(generation) = object["metadata"]["generation"].as_u64().filter(|_| object["kind"] == "Pod") {
+        condition["observedGeneration"] = generation.into();
+    }
+    condition
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replaced_pod_condition_comes_last_and_has_probe_time_and_generation() {
+        let conditions = json!([{"type": "A", "status": "False", "reason": "Old"}, {"type": "B"}]);
+        let mut pod = json!({"kind": "Pod", "metadata": {"generation": 2}, "status": {"conditions": conditions}});
+        replace(&mut pod, StatusCondition { kind: "A", status: "True", reason: "", message: "" }, Millis(1_000), None);
+        let expected = json!({"type": "A", "status": "True", "observedGeneration": 2, "lastProbeTime": null,
+            "lastTransitionTime": "1970-01-01T00:00:01Z"});
+        assert_eq!(pod["status"]["conditions"], json!([{"type": "B"}, expected]));
+    }
 
     #[test]
     fn transition_time_moves_only_with_the_status() {

@@ -3,8 +3,10 @@
 use crate::admission::request::{AdmissionRequest, ObjectReader};
 use crate::kind::Kind;
 use crate::kinds::selectable_fields::SelectableField;
+use crate::object::facet::Facet;
 use crate::object::key::Key;
 use crate::quantity::Amounts;
+use crate::quota::scope::Scope;
 use crate::revision::Millis;
 use crate::status::{Cause, Status};
 use crate::table::column::Column;
@@ -19,6 +21,8 @@ pub type Validate = fn(&Kind, &Value, &mut FieldErrors);
 pub type ValidateUpdate = fn(&Kind, &Value, &Value, &mut FieldErrors);
 /// Completes `spec` with unique values and returns those that the stored object does not have yet. The last argument gives random numbers.
 pub type Allocate = fn(&AdmissionRequest<'_>, &mut Value, fn() -> u64) -> Result<Vec<Allocation>, Status>;
+/// Returns an object's grace period, given the one that the client requested.
+pub type GraceSeconds = fn(&Value, Option<u64>) -> u64;
 /// Returns the objects to create together with the new object of this name.
 pub type InitialObjects = fn(&dyn ObjectReader, &str) -> Vec<(Key, Value)>;
 
@@ -151,8 +155,8 @@ impl SubresourceStrategy {
 pub struct DeleteStrategy {
     /// The reason why the object of this name cannot be deleted. As in Kubernetes, deleting the collection ignores it.
     pub protection: fn(&str) -> Option<&'static str>,
-    /// The object's grace period, given the one that the client requested.
-    pub grace_seconds: fn(&Value, Option<u64>) -> u64,
+    /// `None` if the kind has no graceful deletion.
+    pub grace_seconds: Option<GraceSeconds>,
     /// Whether dependents are orphaned if the client names no propagation policy.
     pub orphans_by_default: bool,
     /// The warning for a client that names no propagation policy.
@@ -166,7 +170,7 @@ pub struct DeleteStrategy {
 impl DeleteStrategy {
     pub const NONE: Self = Self {
         protection: |_| None,
-        grace_seconds: |_, _| 0,
+        grace_seconds: None,
         orphans_by_default: false,
         propagation_warning: None,
         is_blocked: |_| false,
@@ -217,12 +221,31 @@ pub enum QuotaEvaluator {
     /// Each object counts under `count/<resource>` and under `<resource>`.
     CountWithAlias,
     /// Each object counts under `count/<resource>`, and its content counts too.
-    Usage {
-        /// Whether a name in `spec.hard` belongs to this kind. A name that no kind tracks is a resource of pods.
-        tracks: fn(&str) -> bool,
-        /// Adds the usage of one object.
-        usage: fn(&Value, &mut Amounts),
-    },
+    Usage(&'static UsageEvaluator),
+}
+
+/// The quota rules of a kind whose usage depends on the content of its objects (Kubernetes: `quota.Evaluator`).
+pub struct UsageEvaluator {
+    /// Whether a name in `spec.hard` belongs to this kind. A name that no kind tracks is a resource of pods.
+    pub tracks: fn(&str) -> bool,
+    /// Adds the usage of one object.
+    pub usage: fn(&Value, &mut Amounts),
+    /// Whether an object is in a scope. If this is `None`, quotas with scopes ignore the kind.
+    pub matches_scope: Option<fn(&Scope, &Value) -> bool>,
+    /// Describes the resources in `spec.hard` that a new object must specify but does not. Empty if there are none.
+    pub missing_resources: fn(&Amounts, &Value) -> String,
+    /// Builds enough of an object to count it without decoding, for a quota that limits only the number of objects.
+    pub from_facet: Option<fn(&Facet) -> Value>,
+}
+
+impl UsageEvaluator {
+    pub const NONE: Self = Self {
+        tracks: |_| false,
+        usage: |_, _| {},
+        matches_scope: None,
+        missing_resources: |_, _| String::new(),
+        from_facet: None,
+    };
 }
 
 /// Gives `field` of `to` the value that it has in `from`, or removes it if it is missing or null there.

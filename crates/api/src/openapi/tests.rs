@@ -6,10 +6,10 @@ use serde_json::Value;
 fn references<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
     match value {
         Value::Object(members) => {
-            for (name, member) in members {
-                match member {
+            for (name, field) in members {
+                match field {
                     Value::String(text) if name == "$ref" => found.push(text),
-                    _ => references(member, found),
+                    _ => references(field, found),
                 }
             }
         }
@@ -117,11 +117,11 @@ fn v2_is_one_document_without_what_it_cannot_say() {
         let name = reference.strip_prefix("#/definitions/").unwrap_or_else(|| panic!("{reference}"));
         assert!(document["definitions"].get(name).is_some(), "{reference}");
     }
-    let mut told = document.clone();
+    let mut messages = document.clone();
     // This schema has properties named like the keywords.
     let schema = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
-    told["definitions"].as_object_mut().expect("definitions").remove(schema).expect("known");
-    let text = told.to_string();
+    messages["definitions"].as_object_mut().expect("definitions").remove(schema).expect("known");
+    let text = messages.to_string();
     for word in ["\"oneOf\":", "\"allOf\":", "\"requestBody\":", "\"nullable\":", "components/schemas"] {
         assert!(!text.contains(word), "{word}");
     }

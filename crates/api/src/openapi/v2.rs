@@ -75,9 +75,9 @@ fn members(value: Value) -> Map<String, Value> {
 }
 
 fn path_item(item: Value) -> Value {
-    let operations = members(item).into_iter().map(|(name, member)| match name.as_str() {
-        "parameters" => (name, list(member).into_iter().map(parameter).collect()),
-        _ => (name, operation(member)),
+    let operations = members(item).into_iter().map(|(name, field)| match name.as_str() {
+        "parameters" => (name, list(field).into_iter().map(parameter).collect()),
+        _ => (name, operation(field)),
     });
     Value::Object(operations.collect())
 }
@@ -91,8 +91,8 @@ fn list(value: Value) -> Vec<Value> {
 
 /// In v2, the keywords of a parameter's schema are part of the parameter itself.
 fn parameter(mut parameter: Value) -> Value {
-    for (name, member) in members(parameter["schema"].take()) {
-        parameter[name] = member;
+    for (name, field) in members(parameter["schema"].take()) {
+        parameter[name] = field;
     }
     if let Some(parameter) = parameter.as_object_mut() {
         parameter.remove("schema");
@@ -139,21 +139,21 @@ fn operation(mut operation: Value) -> Value {
 /// Converts a built-in schema to v2: plain references and a single type.
 fn builtin(schema: Value) -> Value {
     let mut converted = Map::new();
-    for (name, member) in members(schema) {
+    for (name, field) in members(schema) {
         match name.as_str() {
-            "allOf" => converted.extend(list(member).into_iter().flat_map(|one| members(builtin(one)))),
+            "allOf" => converted.extend(list(field).into_iter().flat_map(|one| members(builtin(one)))),
             "oneOf" => drop(converted.insert("type".into(), "string".into())),
             "$ref" => {
-                let text = member.as_str().unwrap_or_default().replace("#/components/schemas/", "#/definitions/");
+                let text = field.as_str().unwrap_or_default().replace("#/components/schemas/", "#/definitions/");
                 converted.insert(name, text.into());
             }
             "properties" => {
-                let inner = members(member).into_iter().map(|(name, schema)| (name, builtin(schema)));
+                let inner = members(field).into_iter().map(|(name, schema)| (name, builtin(schema)));
                 converted.insert(name, Value::Object(inner.collect()));
             }
-            "items" => drop(converted.insert(name, builtin(member))),
-            "additionalProperties" if member.is_object() => drop(converted.insert(name, builtin(member))),
-            _ => drop(converted.insert(name, member)),
+            "items" => drop(converted.insert(name, builtin(field))),
+            "additionalProperties" if field.is_object() => drop(converted.insert(name, builtin(field))),
+            _ => drop(converted.insert(name, field)),
         }
     }
     Value::Object(converted)
@@ -190,10 +190,10 @@ fn structural(source: &Value) -> Value {
         converted.remove("type");
     }
     required(source, &mut converted);
-    for (name, member) in &mut converted {
-        match (name.as_str(), &mut *member) {
+    for (name, field) in &mut converted {
+        match (name.as_str(), &mut *field) {
             ("properties", Value::Object(members)) => members.values_mut().for_each(|inner| *inner = structural(inner)),
-            ("items" | "additionalProperties", Value::Object(_)) => *member = structural(member),
+            ("items" | "additionalProperties", Value::Object(_)) => *field = structural(field),
             _ => {}
         }
     }

@@ -54,13 +54,13 @@ fn normalize(document: &Value, operation: &Value) -> Value {
     if what == "test" {
         members.entry("value").or_insert(Value::Null);
     }
-    for member in ["path", "from"] {
-        let Some(path) = members.get(member).and_then(Value::as_str) else { continue };
+    for field in ["path", "from"] {
+        let Some(path) = members.get(field).and_then(Value::as_str) else { continue };
         if path.contains("/-") {
             // An insertion can also target the position after the last item.
-            let after = usize::from(member == "path" && matches!(what.as_str(), "add" | "copy" | "move"));
+            let after = usize::from(field == "path" && matches!(what.as_str(), "add" | "copy" | "move"));
             let counted = resolve_negative_indices(document, path, after);
-            members.insert(member.into(), counted.into());
+            members.insert(field.into(), counted.into());
         }
     }
     operation

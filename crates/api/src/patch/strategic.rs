@@ -300,12 +300,12 @@ fn drop_from_map(members: JsonObject) -> JsonObject {
 }
 
 fn unknown(directive: &str, whole: Option<&Value>) -> Status {
-    let whole = go::plain(whole.unwrap_or(&Value::Null));
+    let whole = go::format_value(whole.unwrap_or(&Value::Null));
     unprocessable(&format!("unknown patch type: {directive} in map: {whole}"))
 }
 
 fn no_key(item: &Value, key: &str) -> Status {
-    unprocessable(&format!("map: {} does not contain declared merge key: {key}", go::plain(item)))
+    unprocessable(&format!("map: {} does not contain declared merge key: {key}", go::format_value(item)))
 }
 
 fn unprocessable(message: &str) -> Status {

@@ -14,8 +14,8 @@ fn printed(amounts: &Amounts) -> String {
     amounts.iter().map(|(name, amount)| format!("{name}={}", amount.canonical())).collect::<Vec<_>>().join(",")
 }
 
-fn takes(hard: Value, resource: &str, value: &Value) -> String {
-    printed(&Quota::read(&quota(hard)).takes(resource, value))
+fn usage_of(hard: Value, resource: &str, value: &Value) -> String {
+    printed(&Quota::read(&quota(hard)).usage_of(resource, value))
 }
 
 #[test]
@@ -23,28 +23,31 @@ fn each_kind_takes_what_it_takes() {
     let some = json!({"requests": {"cpu": "250m", "memory": "64Mi"}, "limits": {"cpu": "1"}});
     let hard = json!({"pods": "9", "count/pods": "9", "requests.cpu": "9", "cpu": "9", "limits.cpu": "9", "memory": "1Gi", "requests.storage": "1Gi"});
     assert_eq!(
-        takes(hard.clone(), "pods", &pod(some.clone())),
+        usage_of(hard.clone(), "pods", &pod(some.clone())),
         "count/pods=1,cpu=250m,limits.cpu=1,memory=64Mi,pods=1,requests.cpu=250m"
     );
     let mut done = pod(some);
     done["status"]["phase"] = "Succeeded".into();
-    assert_eq!(takes(hard, "pods", &done), "count/pods=1", "a finished pod takes only its place in the store");
+    assert_eq!(usage_of(hard, "pods", &done), "count/pods=1", "a finished pod takes only its place in the store");
     let service = json!({"spec": {"type": "LoadBalancer", "ports": [{"port": 1}, {"port": 2, "nodePort": 30_000}]}});
     let hard = json!({"services": "9", "services.nodeports": "9", "services.loadbalancers": "9"});
-    assert_eq!(takes(hard.clone(), "services", &service), "services=1,services.loadbalancers=1,services.nodeports=2");
+    assert_eq!(
+        usage_of(hard.clone(), "services", &service),
+        "services=1,services.loadbalancers=1,services.nodeports=2"
+    );
     let mut few = service;
     few["spec"]["allocateLoadBalancerNodePorts"] = false.into();
-    assert_eq!(takes(hard, "services", &few), "services=1,services.loadbalancers=1,services.nodeports=1");
+    assert_eq!(usage_of(hard, "services", &few), "services=1,services.loadbalancers=1,services.nodeports=1");
     let claim = json!({"spec": {"storageClassName": "fast", "resources": {"requests": {"storage": "2Gi"}}}});
     let hard = json!({"requests.storage": "9Gi", "persistentvolumeclaims": "9", "fast.storageclass.storage.k8s.io/requests.storage": "9Gi",
         "slow.storageclass.storage.k8s.io/requests.storage": "9Gi"});
     assert_eq!(
-        takes(hard, "persistentvolumeclaims", &claim),
+        usage_of(hard, "persistentvolumeclaims", &claim),
         "fast.storageclass.storage.k8s.io/requests.storage=2Gi,persistentvolumeclaims=1,requests.storage=2Gi"
     );
-    assert_eq!(takes(json!({"count/jobs.batch": "1"}), "jobs.batch", &json!({})), "count/jobs.batch=1");
-    assert_eq!(takes(json!({"count/events": "1"}), "events", &json!({})), "", "Events are never counted");
-    assert_eq!(takes(json!({"configmaps": "1"}), "secrets", &json!({})), "");
+    assert_eq!(usage_of(json!({"count/jobs.batch": "1"}), "jobs.batch", &json!({})), "count/jobs.batch=1");
+    assert_eq!(usage_of(json!({"count/events": "1"}), "events", &json!({})), "", "Events are never counted");
+    assert_eq!(usage_of(json!({"configmaps": "1"}), "secrets", &json!({})), "");
 }
 
 #[test]
@@ -53,12 +56,16 @@ fn init_containers_and_overhead_are_counted_as_the_scheduler_does() {
     let pod = json!({"spec": {"containers": [{"resources": ask("1")}, {"resources": ask("1")}],
         "initContainers": [{"resources": ask("500m"), "restartPolicy": "Always"}, {"resources": ask("3")}],
         "overhead": {"cpu": "100m"}}});
-    assert_eq!(takes(json!({"cpu": "9"}), "pods", &pod), "cpu=3600m");
+    assert_eq!(usage_of(json!({"cpu": "9"}), "pods", &pod), "cpu=3600m");
     let mut whole = pod;
     whole["spec"]["resources"] = json!({"requests": {"cpu": "1"}});
-    assert_eq!(takes(json!({"cpu": "9"}), "pods", &whole), "cpu=1100m", "what the pod says of itself counts");
+    assert_eq!(usage_of(json!({"cpu": "9"}), "pods", &whole), "cpu=1100m", "what the pod says of itself counts");
     let quota = Quota::read(&json!({"spec": {"hard": {"memory": "1Gi"}}}));
-    assert_eq!(complete(&quota, &whole), Ok(()), "its containers need not say anything then");
+    assert_eq!(
+        quota.check_specified(&ChargedObject { resource: "pods", old: None, new: &whole }),
+        Ok(()),
+        "its containers need not say anything then"
+    );
 }
 
 #[test]
@@ -82,7 +89,7 @@ fn scopes_say_which_pods() {
         let mut value = quota(json!({"pods": "9", "configmaps": "9"}));
         spec.as_object().into_iter().flatten().for_each(|(name, scope)| value["spec"][name] = scope.clone());
         let quota = Quota::read(&value);
-        let counted = [&short, &vital].map(|pod| !quota.takes("pods", pod).is_empty());
+        let counted = [&short, &vital].map(|pod| !quota.usage_of("pods", pod).is_empty());
         assert_eq!(counted, want, "{spec}");
         assert!(!quota.counts("configmaps"), "{spec}: a scope is about pods");
     }
@@ -104,18 +111,18 @@ fn nothing(_: &str) -> Vec<Arc<Object>> {
 #[test]
 fn a_charge_is_written_under_the_quota_revision_or_refused_in_words() {
     let new = pod(json!({"requests": {"cpu": "500m"}}));
-    let taken = ChargedObject { resource: "pods", old: None, new: &new };
+    let objects = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = kept(json!({"pods": "2", "cpu": "1"}), json!({"pods": "1", "cpu": "500m"}));
-    let writes = charge(std::slice::from_ref(&quota), &[taken], &nothing).expect("there is room");
+    let writes = charge(std::slice::from_ref(&quota), &[objects], &nothing).expect("within the quota");
     assert_eq!((writes.len(), writes[0].condition), (1, Condition::Revision(crate::revision::Revision(7))));
     let Change::Put(body) = &writes[0].change else { panic!("a quota is put") };
     assert!(String::from_utf8_lossy(&body.text).contains(r#""used":{"cpu":"1","pods":"2"}"#));
-    let refused = charge(&[quota], &[taken, taken], &nothing).expect_err("both are too many");
+    let refused = charge(&[quota], &[objects, objects], &nothing).expect_err("both are too many");
     let want = "exceeded quota: q, requested: cpu=1,pods=2, used: cpu=500m,pods=1, limited: cpu=1,pods=2";
     assert_eq!(refused, want);
     let bare = pod(json!({}));
     let both = kept(json!({"limits.cpu": "1", "memory": "1Gi"}), json!({}));
-    let unsaid = charge(&[both], &[ChargedObject { new: &bare, ..taken }], &nothing).expect_err("it does not say");
+    let unsaid = charge(&[both], &[ChargedObject { new: &bare, ..objects }], &nothing).expect_err("it does not say");
     assert_eq!(unsaid, "failed quota: q: must specify limits.cpu for: c; memory for: c");
 }
 
@@ -137,24 +144,24 @@ fn a_change_is_charged_for_what_it_takes_more() {
 }
 
 #[test]
-fn room_is_for_as_many_as_fit() {
+fn the_capacity_is_the_number_of_objects_that_fit() {
     let new = pod(json!({"requests": {"cpu": "300m"}}));
-    let taken = ChargedObject { resource: "pods", old: None, new: &new };
+    let objects = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = kept(json!({"pods": "9", "cpu": "1"}), json!({"pods": "0", "cpu": "0"}));
-    let (room, why) = super::room(std::slice::from_ref(&quota), taken, 5, &nothing);
+    let (capacity, detail) = super::capacity(std::slice::from_ref(&quota), objects, 5, &nothing);
     let want = "exceeded quota: q, requested: cpu=300m, used: cpu=900m, limited: cpu=1";
-    assert_eq!((room, why.as_deref()), (3, Some(want)));
-    assert_eq!(super::room(&[quota], taken, 2, &nothing), (2, None));
-    assert_eq!(super::room(&[], taken, 2, &nothing), (2, None));
+    assert_eq!((capacity, detail.as_deref()), (3, Some(want)));
+    assert_eq!(super::capacity(&[quota], objects, 2, &nothing), (2, None));
+    assert_eq!(super::capacity(&[], objects, 2, &nothing), (2, None));
 }
 
 /// A charge that left the quota unchanged would keep its revision, and an older recount could then overwrite it.
 #[test]
 fn what_has_gone_is_given_back_by_a_write_of_its_own() {
     let new = pod(json!({}));
-    let taken = ChargedObject { resource: "pods", old: None, new: &new };
+    let objects = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = [kept(json!({"pods": "2"}), json!({"pods": "2"}))];
-    assert!(charge(&quota, &[taken], &nothing).is_err(), "what is said counts");
+    assert!(charge(&quota, &[objects], &nothing).is_err(), "what is said counts");
     let writes = recount(&quota, &nothing);
     let Some(Write { change: Change::Put(body), .. }) = writes.first() else { panic!("it is counted anew") };
     assert!(String::from_utf8_lossy(&body.text).contains(r#""used":{"pods":"0"}"#));

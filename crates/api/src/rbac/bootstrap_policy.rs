@@ -75,10 +75,10 @@ fn aggregate_roles(objects: &mut [(&'static str, Value)]) {
 }
 
 /// `place` is `name` or `namespace/name`.
-fn object(kind: &str, place: &str, member: &str) -> Value {
+fn object(kind: &str, place: &str, field: &str) -> Value {
     let (namespace, name) = place.split_once('/').unwrap_or(("", place));
     let mut object = json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": {"name": name,
-        "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"}, "annotations": {AUTO_UPDATE: "true"}}, member: []});
+        "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"}, "annotations": {AUTO_UPDATE: "true"}}, field: []});
     if !namespace.is_empty() {
         object["metadata"]["namespace"] = namespace.into();
     }
@@ -151,7 +151,7 @@ fn rule(words: &[&str]) -> Rule {
 /// For a binding to a different role it returns `expected`. The caller must recreate that binding, because `roleRef` is
 /// immutable.
 #[must_use]
-pub fn completed(expected: &Value, existing: &Value) -> Option<Value> {
+pub fn reconcile(expected: &Value, existing: &Value) -> Option<Value> {
     if existing["metadata"]["annotations"][AUTO_UPDATE] == "false" {
         return None;
     }
@@ -159,10 +159,10 @@ pub fn completed(expected: &Value, existing: &Value) -> Option<Value> {
         return Some(expected.clone());
     }
     let mut complete = existing.clone();
-    for member in ["labels", "annotations"] {
-        for (key, value) in expected["metadata"][member].as_object().into_iter().flatten() {
-            if existing["metadata"][member].get(key).is_none() {
-                complete["metadata"][member][key] = value.clone();
+    for field in ["labels", "annotations"] {
+        for (key, value) in expected["metadata"][field].as_object().into_iter().flatten() {
+            if existing["metadata"][field].get(key).is_none() {
+                complete["metadata"][field][key] = value.clone();
             }
         }
     }
@@ -259,11 +259,11 @@ mod tests {
     #[test]
     fn what_is_missing_is_added_and_what_was_added_stays() {
         let expected = named(CLUSTER_ROLES, "system:kube-dns");
-        assert_eq!(completed(expected, expected), None);
+        assert_eq!(reconcile(expected, expected), None);
         let mut existing = expected.clone();
         existing["metadata"]["labels"] = json!({"mine": "x"});
         existing["rules"] = json!([{"verbs": ["list"], "apiGroups": [""], "resources": ["*"]}]);
-        let complete = completed(expected, &existing).expect("it lacks something");
+        let complete = reconcile(expected, &existing).expect("it lacks something");
         assert_eq!(
             complete["metadata"]["labels"],
             json!({"mine": "x", "kubernetes.io/bootstrapping": "rbac-defaults"})
@@ -272,20 +272,20 @@ mod tests {
             {"verbs": ["watch"], "apiGroups": [""], "resources": ["endpoints"]},
             {"verbs": ["watch"], "apiGroups": [""], "resources": ["services"]}]);
         assert_eq!(complete["rules"], want);
-        assert_eq!(completed(expected, &complete), None);
+        assert_eq!(reconcile(expected, &complete), None);
         existing["metadata"]["annotations"][AUTO_UPDATE] = "false".into();
-        assert_eq!(completed(expected, &existing), None);
+        assert_eq!(reconcile(expected, &existing), None);
         let expected = named(CLUSTER_ROLE_BINDINGS, "system:discovery");
         let mut existing = expected.clone();
         existing["subjects"] = json!([{"apiGroup": GROUP, "kind": "User", "name": "eve"}]);
-        let complete = completed(expected, &existing).expect("it lacks a subject");
+        let complete = reconcile(expected, &existing).expect("it lacks a subject");
         assert_eq!(complete["subjects"].as_array().map(Vec::len), Some(2));
         let mut other = expected.clone();
         other["roleRef"]["name"] = "view".into();
-        assert_eq!(completed(expected, &other).as_ref(), Some(expected));
+        assert_eq!(reconcile(expected, &other).as_ref(), Some(expected));
         let edit = named(CLUSTER_ROLES, "edit");
         let mut existing = edit.clone();
         existing["rules"] = json!([]);
-        assert_eq!(completed(edit, &existing), None, "only the aggregation controller sets these rules");
+        assert_eq!(reconcile(edit, &existing), None, "only the aggregation controller sets these rules");
     }
 }

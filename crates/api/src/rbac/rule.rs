@@ -27,8 +27,8 @@ impl Rule {
     /// Parses one item of a role's `rules`.
     #[must_use]
     pub fn of(value: &Value) -> Self {
-        let list = |member: &str| {
-            let list = value.get(member).and_then(Value::as_array).into_iter().flatten();
+        let list = |field: &str| {
+            let list = value.get(field).and_then(Value::as_array).into_iter().flatten();
             list.filter_map(Value::as_str).map(Into::into).collect()
         };
         Self {
@@ -56,8 +56,8 @@ impl Rule {
             ("resourceNames", &self.names),
             ("nonResourceURLs", &self.paths),
         ];
-        for (member, list) in members.into_iter().filter(|(_, list)| !list.is_empty()) {
-            value[member] = json!(list);
+        for (field, list) in members.into_iter().filter(|(_, list)| !list.is_empty()) {
+            value[field] = json!(list);
         }
         value
     }
@@ -136,7 +136,7 @@ impl Rule {
 
     /// Formats the rule as Kubernetes' escalation error does.
     #[must_use]
-    pub fn shown(&self) -> String {
+    pub fn describe(&self) -> String {
         let lists = [
             ("APIGroups", &self.groups),
             ("Resources", &self.resources),
@@ -256,7 +256,7 @@ mod tests {
             rule("get . . . /a/b,/c"),
         ];
         let left = compact(&missing(&have, &wanted));
-        let shown: Vec<String> = left.iter().map(Rule::shown).collect();
+        let shown: Vec<String> = left.iter().map(Rule::describe).collect();
         let want = [
             r#"{APIGroups:[""], Resources:["pods"], Verbs:["watch" "delete"]}"#,
             r#"{APIGroups:[""], Resources:["things/status"], Verbs:["update"]}"#,

@@ -2,7 +2,7 @@
 //! unknown fields, rejects wrong types, and drops nulls, empty lists and zeros that mean unset, so that equal objects
 //! have equal bytes.
 use crate::format::base64;
-use crate::limits::COMPLAINTS_MAX;
+use crate::limits::STRICT_ERRORS_MAX;
 use crate::quantity;
 use crate::schema::structure::{Field, Message, Shape, Type, message};
 use crate::validation::path;
@@ -46,7 +46,7 @@ impl FieldChecker {
             let here = path::member(path, &name);
             let Some(field) = message.field(&name) else {
                 members.remove(&name);
-                if self.unknown.len() < COMPLAINTS_MAX {
+                if self.unknown.len() < STRICT_ERRORS_MAX {
                     self.unknown.push(here);
                 }
                 continue;
@@ -247,7 +247,7 @@ fn normalize_quantity(value: &mut Value) -> Result<(), String> {
         Value::Number(number) => number.to_string(),
         _ => return Err(quantity::QuantityError::Format.to_string()),
     };
-    let parsed = quantity::Quantity::parse(&text).map_err(|why| why.to_string())?;
+    let parsed = quantity::Quantity::parse(&text).map_err(|error| error.to_string())?;
     *value = Value::String(parsed.canonical());
     Ok(())
 }
@@ -303,17 +303,18 @@ mod tests {
 
     #[test]
     fn wrong_types_are_told_as_go_does() {
-        let told = |name: &str, mut value| check(message(name).expect("known"), &mut value).expect_err("wrong type");
+        let messages =
+            |name: &str, mut value| check(message(name).expect("known"), &mut value).expect_err("wrong type");
         assert_eq!(
-            told("api.core.v1.ConfigMap", json!({"data": {"a": 1}})),
+            messages("api.core.v1.ConfigMap", json!({"data": {"a": 1}})),
             "json: cannot unmarshal number into Go struct field ConfigMap.data of type string"
         );
         assert_eq!(
-            told("api.apps.v1.Deployment", json!({"spec": {"replicas": "3"}})),
+            messages("api.apps.v1.Deployment", json!({"spec": {"replicas": "3"}})),
             "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type int32"
         );
         assert_eq!(
-            told("api.apps.v1.Deployment", json!({"spec": {"replicas": 3.5}})),
+            messages("api.apps.v1.Deployment", json!({"spec": {"replicas": 3.5}})),
             "json: cannot unmarshal number 3.5 into Go struct field DeploymentSpec.spec.replicas of type int32"
         );
         for value in [
@@ -322,9 +323,9 @@ mod tests {
             json!({"spec": {"containers": {}}}),
             json!({"metadata": {"creationTimestamp": "x"}}),
         ] {
-            told("api.core.v1.Pod", value);
+            messages("api.core.v1.Pod", value);
         }
-        told("api.core.v1.Secret", json!({"data": {"a": "!!"}}));
+        messages("api.core.v1.Secret", json!({"data": {"a": "!!"}}));
     }
 
     #[test]

@@ -26,8 +26,8 @@ pub struct Structural {
 impl Structural {
     /// Parses `openAPIV3Schema`, and reports errors under `path`.
     #[must_use]
-    pub fn read(source: &Value, path: &str, problems: &mut FieldErrors) -> Self {
-        Self { root: node::read(source, path, problems), source: source.clone() }
+    pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> Self {
+        Self { root: node::read(source, path, errors), source: source.clone() }
     }
 
     /// The schema of the object itself.
@@ -50,8 +50,8 @@ impl Structural {
     }
 
     /// Validates `value`. Parts that are unchanged from `old` are skipped (validation ratcheting, KEP-4008).
-    pub fn check(&self, value: &Value, old: Option<&Value>, problems: &mut FieldErrors) {
-        check::root(&self.root, value, old, problems);
+    pub fn check(&self, value: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
+        check::root(&self.root, value, old, errors);
     }
 
     /// Returns the embedded resources in `value`, with their paths.

@@ -58,10 +58,10 @@ pub(super) fn check(schema: SchemaPath<'_>, value: &Value, path: &str) -> Result
                     ListType::Values => PathElement::Value(item.to_string()),
                     ListType::Keys(keys) => match schema.key(keys, item) {
                         key if key == NO_KEY => {
-                            let why = "associative list with keys has an element that omits all key fields";
+                            let detail = "associative list with keys has an element that omits all key fields";
                             let more = "(and doesn't have default values for any key fields)";
                             let keys = keys.iter().map(|key| go::quoted(key)).collect::<Vec<_>>().join(" ");
-                            return Err(format!("{path}: element {at}: {why} [{keys}] {more}"));
+                            return Err(format!("{path}: element {at}: {detail} [{keys}] {more}"));
                         }
                         key => PathElement::Key(key),
                     },

@@ -65,7 +65,7 @@ fn updates_are_noted_as_recorded() {
         object
     };
     let step = |old: Option<&Value>, mut new: Value| {
-        note(schema, old, &mut new, writer("unknown", "v1"));
+        record_update(schema, old, &mut new, writer("unknown", "v1"));
         new
     };
     let made = step(None, object(json!({"k": "v"}), Some(json!({"l": "0"}))));
@@ -98,7 +98,7 @@ fn what_an_applier_no_longer_says_goes_unless_somebody_else_owns_it() {
     assert!(none.get("data").is_none(), "{none}");
     // An apply does not remove fields that an update wrote.
     let mut by_hand = config(json!({"a": "1", "h": "1"}));
-    note(schema, Some(&one), &mut by_hand, writer("kubectl-edit", "v1"));
+    record_update(schema, Some(&one), &mut by_hand, writer("kubectl-edit", "v1"));
     let after = apply(schema, Some(&by_hand), &config(json!({"a": "1"})), writer("one", "v1")).expect("applies");
     assert_eq!(after["data"], json!({"a": "1", "h": "1"}));
     let refused =
@@ -161,12 +161,12 @@ fn what_was_there_before_anybody_was_noted_is_kept() {
 fn of_many_updaters_the_oldest_become_one() {
     let schema = SchemaPath::of(kind("configmaps"));
     let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"u0": "1"}});
-    note(schema, None, &mut object, FieldManager { time: "2026-11-25T00:00:00Z", ..writer("u0", "v1") });
+    record_update(schema, None, &mut object, FieldManager { time: "2026-11-25T00:00:00Z", ..writer("u0", "v1") });
     for turn in 1..14 {
         let (name, time) = (format!("u{turn}"), format!("2026-11-25T00:00:{turn:02}Z"));
         let mut new = object.clone();
         new["data"][&name] = "1".into();
-        note(schema, Some(&object), &mut new, FieldManager { time: &time, ..writer(&name, "v1") });
+        record_update(schema, Some(&object), &mut new, FieldManager { time: &time, ..writer(&name, "v1") });
         object = new;
     }
     let entries = object["metadata"]["managedFields"].as_array().expect("managers");

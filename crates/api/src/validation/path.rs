@@ -1,11 +1,11 @@
 //! Builds field paths for error messages, such as `spec.ports[0].name`. Paths are truncated, because clients can send
 //! very long keys.
-use crate::limits::PLACE_BYTES_MAX;
+use crate::limits::FIELD_PATH_BYTES_MAX;
 
 /// Truncates `text` to the maximum length of a field path.
 pub(crate) fn truncate(mut text: String) -> String {
-    if text.len() > PLACE_BYTES_MAX {
-        let mut end = PLACE_BYTES_MAX;
+    if text.len() > FIELD_PATH_BYTES_MAX {
+        let mut end = FIELD_PATH_BYTES_MAX;
         while !text.is_char_boundary(end) {
             end -= 1;
         }
@@ -19,7 +19,7 @@ pub(crate) fn truncate(mut text: String) -> String {
 pub(crate) fn member(path: &str, name: &str) -> String {
     match path {
         "" => truncate(name.to_owned()),
-        path if path.len() >= PLACE_BYTES_MAX => path.to_owned(),
+        path if path.len() >= FIELD_PATH_BYTES_MAX => path.to_owned(),
         path => truncate(format!("{path}.{name}")),
     }
 }

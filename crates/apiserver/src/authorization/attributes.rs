@@ -46,7 +46,10 @@ mod tests {
         let fields = required_fields(Some("metadata.name=x,spec.nodeName==n1,status.phase!=Failed"));
         let target = RequestInfo { resource: "pods".into(), namespace: "a".into(), ..RequestInfo::default() };
         let list = of(&target, "list", &fields);
-        assert_eq!((list.name, list.demands("spec.nodeName"), list.demands("status.phase")), ("x", Some("n1"), None));
+        assert_eq!(
+            (list.name, list.required_value("spec.nodeName"), list.required_value("status.phase")),
+            ("x", Some("n1"), None)
+        );
         assert_eq!(of(&target, "deletecollection", &fields).name, "");
         let odd = required_fields(Some(r"metadata.name=a\,b,metadata.name=../x"));
         assert_eq!(of(&target, "list", &odd).name, "");

@@ -10,7 +10,7 @@ use crate::read::consistency;
 use crate::request::info::{self, RequestInfo, Route};
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
-use api::as_of::Moment;
+use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
 use api::kinds::core::secret::WITHHELD;
 use api::object::{Object, Uid};
@@ -153,7 +153,7 @@ async fn same_namespace(
 /// As `consistency::past`; 403 if the namespace has since been deleted and `user` lacks cluster-wide access.
 pub async fn view_at(
     state: &ServerState,
-    moment: &Moment,
+    moment: &AsOf,
     user: &UserInfo,
     attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<View>, Status> {
@@ -296,8 +296,7 @@ pub fn is_moment(target: &RequestInfo) -> bool {
 /// 400 if the moment is invalid or in the future, 410 if it is no longer retained.
 pub async fn resolve_moment(state: &ServerState, target: &RequestInfo) -> Result<Response, Status> {
     let past =
-        consistency::past(state, &Moment::parse(&target.name).ok_or_else(|| info::invalid_moment(&target.name))?)
-            .await?;
+        consistency::past(state, &AsOf::parse(&target.name).ok_or_else(|| info::invalid_moment(&target.name))?).await?;
     let revision = past.revision().to_string();
     let meta = json!({"name": target.name, "resourceVersion": revision});
     let moment =

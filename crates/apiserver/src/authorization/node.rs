@@ -151,7 +151,7 @@ impl NodeRequest<'_> {
     }
 
     fn selects(&self, path: &str) -> bool {
-        self.attributes.demands(path) == Some(self.node)
+        self.attributes.required_value(path) == Some(self.node)
     }
 
     fn nodes(&self) -> Result<bool, String> {

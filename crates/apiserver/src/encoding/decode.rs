@@ -130,8 +130,8 @@ pub fn value(format: BodyFormat, bytes: &[u8]) -> Result<Value, Status> {
 /// 400 if it is malformed.
 pub fn parse(format: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
     match format {
-        BodyFormat::Json => json::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
-        BodyFormat::Yaml => yaml::parse(bytes).map(|parsed| (parsed.complaints(), parsed.value)),
+        BodyFormat::Json => json::parse(bytes).map(|parsed| (parsed.strict_errors(), parsed.value)),
+        BodyFormat::Yaml => yaml::parse(bytes).map(|parsed| (parsed.strict_errors(), parsed.value)),
         BodyFormat::Protobuf => protobuf::parse(bytes).map(|value| (Vec::new(), value)),
     }
     .map(|(duplicates, value)| (value, duplicates))

@@ -3,7 +3,7 @@
 use crate::encoding::negotiation::{ResponseFormat, error_format};
 use crate::http::request::{Content, Response};
 use crate::request::resource::ResourceRequest;
-use api::codec::protobuf::encode::Printer;
+use api::codec::protobuf::encode::Encoder;
 use api::kind::{Kind, Schema};
 use api::object::Object;
 use api::revision::Millis;
@@ -124,7 +124,7 @@ pub fn respond_value_in(format: ResponseFormat, code: u16, value: &Value) -> Res
         ResponseFormat::Metadata => Ok(Response::value(code, &partial_metadata(value))),
         ResponseFormat::MetadataProtobuf => {
             let json = serde_json::to_vec(value).unwrap_or_default();
-            Ok(Response::protobuf(code, Printer::metadata().object(META_VERSION, PARTIAL, &json)?))
+            Ok(Response::protobuf(code, Encoder::metadata().object(META_VERSION, PARTIAL, &json)?))
         }
         _ => respond_unconverted(format, code, value),
     }
@@ -137,7 +137,7 @@ pub fn respond_value_in(format: ResponseFormat, code: u16, value: &Value) -> Res
 pub fn respond_unconverted(format: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
     let protobuf = matches!(format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
     let names = (value["apiVersion"].as_str().unwrap_or_default(), value["kind"].as_str().unwrap_or_default());
-    match if protobuf { Printer::of_kind(names.0, names.1) } else { None } {
+    match if protobuf { Encoder::of_kind(names.0, names.1) } else { None } {
         Some(printer) => {
             let json = serde_json::to_vec(value).unwrap_or_default();
             Ok(Response::protobuf(code, printer.object(names.0, names.1, &json)?))
@@ -169,7 +169,7 @@ const PARTIAL: &str = "PartialObjectMetadata";
 /// Encodes objects, or only their metadata, as protobuf.
 #[derive(Clone)]
 pub struct ProtobufEncoder {
-    printer: Printer,
+    printer: Encoder,
     version: VersionEncoder,
     api_version: String,
     kind: String,
@@ -182,7 +182,7 @@ impl ProtobufEncoder {
     pub fn of(request: &ResourceRequest) -> Result<Self, Status> {
         let (kind, version) = (&request.kind, VersionEncoder::of(request));
         if request.format == ResponseFormat::MetadataProtobuf {
-            let (api_version, printer) = (META_VERSION.to_owned(), Printer::metadata());
+            let (api_version, printer) = (META_VERSION.to_owned(), Encoder::metadata());
             return Ok(Self {
                 printer,
                 version,
@@ -191,7 +191,7 @@ impl ProtobufEncoder {
                 list_kind: format!("{PARTIAL}List"),
             });
         }
-        let printer = kind.message().and_then(Printer::of);
+        let printer = kind.message().and_then(Encoder::of);
         let printer = printer.ok_or_else(|| Status::internal(format!("{} has no protobuf form", kind.kind)))?;
         let (api_version, list_kind) = (kind.api_version(), kind.list_kind.to_string());
         Ok(Self { printer, version, api_version, kind: kind.kind.to_string(), list_kind })

@@ -2,7 +2,7 @@
 //! priority level. Requests are not queued by priority; `max_in_flight` limits them.
 use crate::http::request::Response;
 use crate::request::context::RequestContext;
-use api::flow_control::{FlowSchema, LEVELS, SCHEMAS, Who};
+use api::flow_control::{FlowSchema, LEVELS, Requester, SCHEMAS};
 use hyper::header::HeaderName;
 use std::sync::{Arc, Mutex, PoisonError};
 use store::view::{ResourceSubset, View};
@@ -29,9 +29,9 @@ impl FlowClassifier {
             return response;
         }
         let facts = context.facts();
-        let who = Who { user: facts.user, groups: facts.groups };
+        let requester = Requester { user: facts.user, groups: facts.groups };
         let flows = self.of(view);
-        match flows.iter().find(|(flow, ..)| flow.takes(who, &facts.attempt)) {
+        match flows.iter().find(|(flow, ..)| flow.matches(requester, &facts.request)) {
             Some((_, schema, level)) => response.with(SCHEMA, schema).with(LEVEL, level),
             None => response,
         }

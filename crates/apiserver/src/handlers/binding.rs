@@ -9,6 +9,7 @@ use crate::write::metadata;
 use crate::write::submit::submit;
 use api::admission::pod_topology_labels;
 use api::command::{Change, Condition, Refusal, Write};
+use api::kinds::core::pod::conditions::mark_scheduled;
 use api::status::Status;
 use serde_json::{Value, json};
 
@@ -64,7 +65,7 @@ pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
         }
         assign(&mut pod, &binding, &node);
         if let Some(node) = view.get("nodes", "", &node) {
-            pod_topology_labels::stand(&mut pod, node);
+            pod_topology_labels::copy_from_node(&mut pod, node);
         }
         if options.dry_run {
             return created(request).map(|answer| answer.warn(&warnings));
@@ -112,18 +113,8 @@ fn assign(pod: &mut Value, binding: &Value, node: &str) {
             }
         }
     }
-    let mut condition = json!({"type": "PodScheduled", "status": "True", "lastProbeTime": null,
-        "lastTransitionTime": api::revision::Millis(rt::wall()).rfc3339()});
-    api::kinds::core::pod::qos::observe_generation(pod, &mut condition);
     if !pod["status"].is_object() {
         pod["status"] = json!({"phase": "Pending"});
     }
-    let conditions = &mut pod["status"]["conditions"];
-    match conditions.as_array_mut() {
-        Some(list) => {
-            list.retain(|known| known["type"] != "PodScheduled");
-            list.push(condition);
-        }
-        None => *conditions = json!([condition]),
-    }
+    mark_scheduled(pod, api::revision::Millis(rt::wall()));
 }

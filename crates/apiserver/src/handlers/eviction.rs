@@ -11,6 +11,8 @@ use crate::request::resource::{MODIFIED, ResourceRequest};
 use crate::write::deletion::{self, DeleteOutcome};
 use crate::write::submit::submit;
 use api::command::{Change, Condition, Refusal, Write};
+use api::kinds::conditions::{self, StatusCondition};
+use api::kinds::core::pod::conditions::{DISRUPTION_TARGET, POD_READY};
 use api::object::Object;
 use api::revision::Millis;
 use api::selector::LabelSelector;
@@ -68,17 +70,11 @@ fn deletion_writes(
 
 /// Sets the DisruptionTarget condition, which tells the pod's controller that the pod did not fail (KEP-3329).
 fn set_disruption_target(pod: &mut Value) {
-    let mut conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    if conditions.iter().any(|condition| condition["type"] == "DisruptionTarget" && condition["status"] == "True") {
-        return;
+    if !conditions::is_true(pod, DISRUPTION_TARGET) {
+        let (reason, message) = ("EvictionByEvictionAPI", "Eviction API: evicting");
+        let condition = StatusCondition { kind: DISRUPTION_TARGET, status: "True", reason, message };
+        conditions::replace(pod, condition, Millis(rt::wall()), None);
     }
-    conditions.retain(|condition| condition["type"] != "DisruptionTarget");
-    let mut condition = json!({"type": "DisruptionTarget", "status": "True", "lastProbeTime": null,
-        "lastTransitionTime": Millis(rt::wall()).rfc3339(), "reason": "EvictionByEvictionAPI",
-        "message": "Eviction API: evicting"});
-    api::kinds::core::pod::qos::observe_generation(pod, &mut condition);
-    conditions.push(condition);
-    pod["status"]["conditions"] = conditions.into();
 }
 
 /// The write that charges the eviction to the pod's budget; `None` if no budget is affected.
@@ -166,7 +162,5 @@ fn count_healthy(view: &View, budget: &Value, namespace: &str) -> i64 {
 }
 
 fn is_ready(pod: &Object) -> bool {
-    let value = pod.value();
-    let mut conditions = value["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+    conditions::is_true(&pod.value(), POD_READY)
 }

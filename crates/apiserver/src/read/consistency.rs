@@ -2,7 +2,7 @@
 use crate::limits::REVISION_WAIT_MAX;
 use crate::request::options::ResourceVersionMatch;
 use crate::state::ServerState;
-use api::as_of::Moment;
+use api::as_of::AsOf;
 use api::revision::{Millis, Revision};
 use api::status::{Cause, Status};
 use std::sync::Arc;
@@ -47,10 +47,10 @@ pub async fn for_write(state: &ServerState) -> Result<Arc<View>, Status> {
 ///
 /// # Errors
 /// 410 outside retention, 400 in the future.
-pub async fn past(state: &ServerState, moment: &Moment) -> Result<Arc<View>, Status> {
+pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Status> {
     let now = Millis(rt::wall());
     let time = match *moment {
-        Moment::Revision(revision) => {
+        AsOf::Revision(revision) => {
             // This member may lag, so catch up first. Do not wait for a revision that does not exist yet.
             if state.member().view().revision().0 < revision {
                 let newest = newest(state).await?.revision();
@@ -65,8 +65,8 @@ pub async fn past(state: &ServerState, moment: &Moment) -> Result<Arc<View>, Sta
                 None => Err(before_history(state, &format!("revision {revision}")).await),
             };
         }
-        Moment::At(time) => Millis(time),
-        Moment::Ago(ago) => Millis(now.0.saturating_sub(ago)),
+        AsOf::At(time) => Millis(time),
+        AsOf::Ago(ago) => Millis(now.0.saturating_sub(ago)),
     };
     if time > now {
         return Err(Status::bad_request(format!("{} is in the future", time.rfc3339())));

@@ -292,7 +292,7 @@ impl WatchStream {
             }
             let now = self.selection.matches(&event.object);
             let before = || event.before.as_deref().filter(|before| self.selection.matches(before));
-            match event.act {
+            match event.event_type {
                 EventType::Added if now => chunk.add(self.encoder.event("ADDED", &event.object)),
                 EventType::Deleted if now => chunk.add(self.encoder.event("DELETED", &event.object)),
                 EventType::Modified if now && (self.selection.is_all() || before().is_some()) => {

@@ -4,7 +4,7 @@ use crate::authorization::attributes;
 use crate::http::request::Request;
 use crate::limits::AUDIT_ID_BYTES_MAX;
 use crate::request::info::RequestInfo;
-use api::audit::Facts;
+use api::audit::AuditAttributes;
 use api::authorization::AuthorizationAttributes;
 use api::user::{MASTERS, UserInfo};
 use bytes::Bytes;
@@ -127,7 +127,7 @@ impl RequestContext {
 
     /// The attributes that audit policy rules match.
     #[must_use]
-    pub fn facts(&self) -> Facts<'_> {
+    pub fn facts(&self) -> AuditAttributes<'_> {
         let (user, groups) = self.actor().map_or(("", &[][..]), |user| (&*user.name, &user.groups[..]));
         let attempt = match &self.target {
             Some(target) => attributes::of(target, self.verb, &[]),
@@ -135,7 +135,7 @@ impl RequestContext {
                 AuthorizationAttributes { verb: self.verb, path: self.uri.path(), ..AuthorizationAttributes::default() }
             }
         };
-        Facts { user, groups, attempt }
+        AuditAttributes { user, groups, request: attempt }
     }
 
     /// Whether this is a watch or a stream. These have no timeout and do not count as in flight.

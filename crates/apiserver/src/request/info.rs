@@ -1,6 +1,6 @@
 //! Parses request paths (Kubernetes' `endpoints/request/requestinfo.go`) and the `/asof/` prefix. It does not check
 //! that a resource exists.
-use api::as_of::Moment;
+use api::as_of::AsOf;
 use api::status::Status;
 use hyper::Method;
 
@@ -109,14 +109,14 @@ pub fn split_after_subresource<'a>(path: &'a str, target: &RequestInfo) -> (&'a 
 ///
 /// # Errors
 /// The text of the moment, if it is invalid.
-pub fn split_as_of(path: &str) -> Result<(Option<Moment>, &str), String> {
+pub fn split_as_of(path: &str) -> Result<(Option<AsOf>, &str), String> {
     let Some(rest) = path.strip_prefix("/asof/") else { return Ok((None, path)) };
     let (first, path) = match rest.split_once('/') {
         Some((first, tail)) => (first, &rest[rest.len() - tail.len() - 1..]),
         None => (rest, "/"),
     };
     let text = unescape(first, false).unwrap_or_default();
-    Ok((Some(Moment::parse(&text).ok_or_else(|| text.clone())?), path))
+    Ok((Some(AsOf::parse(&text).ok_or_else(|| text.clone())?), path))
 }
 
 #[must_use]
@@ -213,9 +213,9 @@ mod tests {
 
     #[test]
     fn moments() {
-        assert_eq!(split_as_of("/asof/12/api"), Ok((Some(Moment::Revision(12)), "/api")));
-        assert_eq!(split_as_of("/asof/-1h30m/api/v1"), Ok((Some(Moment::Ago(5_400_000)), "/api/v1")));
-        assert_eq!(split_as_of("/asof/1970-01-01T00:00:01Z"), Ok((Some(Moment::At(1_000)), "/")));
+        assert_eq!(split_as_of("/asof/12/api"), Ok((Some(AsOf::Revision(12)), "/api")));
+        assert_eq!(split_as_of("/asof/-1h30m/api/v1"), Ok((Some(AsOf::Ago(5_400_000)), "/api/v1")));
+        assert_eq!(split_as_of("/asof/1970-01-01T00:00:01Z"), Ok((Some(AsOf::At(1_000)), "/")));
         assert_eq!(split_as_of("/api"), Ok((None, "/api")));
         for bad in ["/asof//api", "/asof/-/api", "/asof/yesterday/api", "/asof/-99999999999999999d/x"] {
             assert!(split_as_of(bad).is_err(), "{bad}");

@@ -99,7 +99,7 @@ pub fn plan(
     set_propagation_finalizer(meta, options.propagation.or(orphans.then_some(DeletionPropagation::Orphan)));
     let has_finalizers = meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
     let blocked = (has_finalizers || (strategy.is_blocked)(&old)) && !injected(Bug::DeletesHeld);
-    let grace_seconds = (strategy.grace_seconds)(&old, options.grace_seconds);
+    let grace_seconds = strategy.grace_seconds.map_or(0, |seconds| seconds(&old, options.grace_seconds));
     if grace_seconds == 0 && !blocked {
         let condition = Condition::Revision(current.revision);
         return Ok(DeleteOutcome::Removed(commit::remove(request, view, current.key.clone(), condition, &old)));

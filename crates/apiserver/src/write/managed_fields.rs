@@ -45,7 +45,7 @@ pub fn update(request: &ResourceRequest, old: Option<&Value>, new: &mut Value, o
     // The creator does not own the status if that is a subresource.
     let unowned = old.is_none() && request.kind.subresource("status").is_some();
     let status = new.as_object_mut().filter(|_| unowned).and_then(|new| new.remove("status"));
-    api::server_side_apply::note(
+    api::server_side_apply::record_update(
         SchemaPath::of(&request.kind),
         old,
         new,

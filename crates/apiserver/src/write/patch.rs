@@ -166,13 +166,13 @@ fn decode_patch(patch_type: PatchType, bytes: &[u8]) -> Result<(Value, Vec<Strin
         let reason = format!("{prefix}json: cannot unmarshal {found} into Go value of type {requested}");
         return Err(Status::bad_request(reason));
     }
-    let duplicates = parsed.complaints();
+    let duplicates = parsed.strict_errors();
     Ok((parsed.value, duplicates))
 }
 
 /// The 422 for a patch whose result is not an object of its kind.
 fn invalid_patch(patch_type: PatchType, patch: &Value, patched: &Value, reason: &str) -> Status {
-    let shown = if patch_type == PatchType::Strategic { go::plain(patch) } else { patched.to_string() };
+    let shown = if patch_type == PatchType::Strategic { go::format_value(patch) } else { patched.to_string() };
     let message = format!("Invalid value: {}: {reason}", go::quoted(&shown));
     let mut status = Status::new(422, "Invalid", format!(" \"\" is invalid: patch: {message}")).detailed();
     status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: "patch".into() }];
@@ -200,7 +200,7 @@ fn report_duplicates(options: &WriteOptions, duplicates: &[String], document: &[
     }
     let plain = |detail: &String| detail.split('"').nth(1).unwrap_or(detail).to_owned();
     let duplicates: Vec<String> = duplicates.iter().map(plain).collect();
-    let lines: Vec<String> = api::codec::yaml::twice(document, &duplicates)
+    let lines: Vec<String> = api::codec::yaml::duplicate_lines(document, &duplicates)
         .into_iter()
         .map(|(line, key)| format!("  line {line}: key {key:?} already set in map"))
         .collect();

@@ -4,7 +4,6 @@ use crate::client::ApiClient;
 use crate::failure::{EXIT_USAGE, Failure};
 use crate::flags::cluster::ClusterFlags;
 use crate::kubeconfig;
-use api::as_of::Moment;
 use futures::future::{Either, select};
 use hyper::Method;
 use nix::sys::signal::{Signal, kill};
@@ -69,7 +68,7 @@ fn normalize_moment(when: &str) -> Result<String, Failure> {
         _ if age => format!("-{when}"),
         _ => when.to_owned(),
     };
-    if Moment::parse(&written).is_none() {
+    if api::as_of::AsOf::parse(&written).is_none() {
         let next = "write a revision, an age like 15m, or a time like 2026-12-18T14:02:11Z";
         return Err(Failure::new(format!("invalid moment {when:?}"), next).with_code(EXIT_USAGE));
     }

@@ -2,6 +2,7 @@
 //! Events. Pure. Other writes are refused (Kubernetes' NodeRestriction), and validation is the same as over HTTP.
 use crate::nodes::validation;
 use api::command::{Change, Condition, Write};
+use api::kinds::core::pod::conditions::{CONTAINERS_READY, POD_READY, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING};
 use api::object::key::Key;
 use api::object::{Object, Uid};
 use apiserver::admission::node_restriction::{check_new_node, check_node_update};
@@ -113,7 +114,7 @@ fn set_terminal_phase(status: &mut Value) {
         }
     }
     for condition in status["conditions"].as_array_mut().into_iter().flatten() {
-        if condition["type"] == "Ready" || condition["type"] == "ContainersReady" {
+        if condition["type"] == POD_READY || condition["type"] == CONTAINERS_READY {
             condition["status"] = "False".into();
             condition["reason"] = "PodFailed".into();
         }
@@ -158,7 +159,7 @@ fn owned_object<'a>(view: &'a View, node: &str, key: &Key, uid: &str) -> Result<
 }
 
 /// Pod conditions that only the node writes. They are removed when it stops reporting them.
-const NODE_OWNED_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
+const NODE_OWNED_CONDITIONS: [&str; 2] = [POD_RESIZE_PENDING, POD_RESIZE_IN_PROGRESS];
 
 /// Status fields of Pods and Nodes that only the scheduler and controllers write.
 const CONTROLLER_FIELDS: [&str; 6] = [

@@ -79,7 +79,7 @@ fn taints_of(node: &Object) -> Vec<Taint> {
 pub(super) fn affects_daemons(event: &WatchEvent) -> bool {
     let (after, Some(before)) = (&event.object, &event.before) else { return true };
     let cordoned = |node: &Object| node.facet.field("spec.unschedulable").map(str::to_owned);
-    event.act == EventType::Deleted
+    event.event_type == EventType::Deleted
         || before.facet.labels != after.facet.labels
         || cordoned(before) != cordoned(after)
         || taints_of(before) != taints_of(after)

@@ -1,5 +1,6 @@
 //! Reads the pod fields that controllers need, generates names, and builds pods from templates.
 use crate::framework::objects::admit;
+use api::kinds::core::pod::conditions::POD_READY;
 use api::object::{Object, Uid};
 use api::revision::{Millis, Revision};
 use api::unstructured::{at, set};
@@ -84,7 +85,7 @@ impl Pod {
     pub(crate) fn read(object: &Arc<Object>) -> Self {
         let fields: PodFields<'_> = serde_json::from_slice(&object.bytes).unwrap_or_default();
         let ready =
-            fields.status.conditions.iter().find(|condition| condition.kind == "Ready" && condition.status == "True");
+            fields.status.conditions.iter().find(|condition| condition.kind == POD_READY && condition.status == "True");
         let ready = ready.map(|condition| {
             condition.last_transition_time.as_deref().and_then(Millis::parse).unwrap_or(object.created)
         });

@@ -28,7 +28,7 @@ pub(crate) fn allowed_count(view: &View, resource: &str, value: &Value, wanted: 
     let namespace = value["metadata"]["namespace"].as_str().unwrap_or_default();
     let quotas = quotas(view, namespace);
     let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
-    api::quota::room(&quotas, ChargedObject { resource, old: None, new: value }, wanted, &list)
+    api::quota::capacity(&quotas, ChargedObject { resource, old: None, new: value }, wanted, &list)
 }
 
 /// Adds quota charges to each command. A command that exceeds a quota is replaced by an Event about the object at
@@ -36,15 +36,15 @@ pub(crate) fn allowed_count(view: &View, resource: &str, value: &Value, wanted: 
 #[must_use]
 pub fn add_charges(Context { view, now, .. }: Context<'_>, key: &Key, decision: Decision) -> Decision {
     let makes = |draft: &ProposedCommand| draft.writes.iter().any(|write| created_body(write).is_some());
-    if !decision.drafts.iter().any(makes) {
+    if !decision.commands.iter().any(makes) {
         return decision;
     }
-    let mut all = Decision { drafts: Vec::new(), wake_at: decision.wake_at };
-    for mut draft in decision.drafts {
+    let mut all = Decision { commands: Vec::new(), wake_at: decision.wake_at };
+    for mut draft in decision.commands {
         match charges(view, &draft.writes) {
             Ok(charges) => {
                 draft.writes.extend(charges);
-                all.drafts.push(draft);
+                all.commands.push(draft);
             }
             Err(error) => {
                 all.wake(Millis(now.0.saturating_add(QUOTA_RETRY_MILLIS)));

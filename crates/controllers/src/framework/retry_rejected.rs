@@ -9,7 +9,7 @@ pub(crate) fn keys(event: &WatchEvent, view: &View, resource: &str) -> Vec<Key> 
     let namespace = match &*key.resource {
         "limitranges" | "serviceaccounts" => Some(&*key.namespace),
         // The namespace's labels set the pod security level.
-        "namespaces" if event.act != EventType::Deleted => {
+        "namespaces" if event.event_type != EventType::Deleted => {
             let before = event.before.as_ref().map(|before| &before.facet.labels);
             if before == Some(&event.object.facet.labels) {
                 return Vec::new();

@@ -3,6 +3,7 @@
 use crate::framework::objects::body;
 use crate::limits::{COMMAND_BYTES, SWEEP_WRITES};
 use api::command::{Change, Condition, Write};
+use api::kinds::strategy::GraceSeconds;
 use api::object::Object;
 use api::object::key::Key;
 use api::revision::Millis;
@@ -51,7 +52,7 @@ pub(crate) fn remove(object: &Object) -> Write {
 /// Deletes `object` as a client's DELETE would. `finalizer` is one to add first (`foregroundDeletion`), or empty.
 /// `None` if its deletion has already begun.
 pub(crate) fn begin_deletion(object: &Object, finalizer: &str, now: Millis) -> Option<Write> {
-    if &*object.key.resource != "pods" && !object.facet.finalizers && finalizer.is_empty() {
+    if grace_seconds(object).is_none() && !object.facet.finalizers && finalizer.is_empty() {
         return object.facet.deleting.is_none().then(|| remove(object));
     }
     begin(object, object.value(), finalizer, now)
@@ -67,11 +68,15 @@ pub(crate) fn begin_deletion_as(object: &Object, value: Value, now: Millis) -> O
     begin(object, value, "", now)
 }
 
+fn grace_seconds(object: &Object) -> Option<GraceSeconds> {
+    api::kinds::strategy_of(&object.key.resource).delete.grace_seconds
+}
+
 fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Option<Write> {
     if object.facet.deleting.is_some() {
         return None;
     }
-    let grace = (api::kinds::strategy_of(&object.key.resource).delete.grace_seconds)(&value, None);
+    let grace = grace_seconds(object).map_or(0, |seconds| seconds(&value, None));
     if grace == 0 && list(&value, "/metadata/finalizers").is_empty() && finalizer.is_empty() {
         return Some(remove(object));
     }
@@ -94,9 +99,8 @@ fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Opt
 pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> {
     let value = without_finalizer(object.value(), finalizer);
     let graceful = number(&value, "/metadata/deletionGracePeriodSeconds").unwrap_or(0) > 0;
-    let pod = &*object.key.resource == "pods";
     let held = !list(&value, "/metadata/finalizers").is_empty();
-    if !held && object.facet.deleting.is_some() && !(pod && graceful) {
+    if !held && object.facet.deleting.is_some() && !(graceful && grace_seconds(object).is_some()) {
         return Some(remove(object));
     }
     replace(object, &value)

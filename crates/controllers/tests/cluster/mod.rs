@@ -182,13 +182,13 @@ impl Cluster {
             if let Some(at) = decision.wake_at {
                 self.timers.insert((number, key.clone()), at);
             }
-            for draft in &decision.drafts {
+            for draft in &decision.commands {
                 assert!(!draft.writes.is_empty(), "an empty draft of {}", all()[number].name);
                 let outcome = self.submit(draft.writes.clone(), &draft.note);
                 assert!(matches!(outcome, Outcome::Done { .. }), "{} at {key}: {outcome:?}", all()[number].name);
             }
-            if !decision.drafts.is_empty() {
-                self.made.push((number, key, view, self.now, decision.drafts));
+            if !decision.commands.is_empty() {
+                self.made.push((number, key, view, self.now, decision.commands));
             }
         }
     }
@@ -207,13 +207,13 @@ impl Cluster {
         let view = self.view();
         for controller in all() {
             for key in (controller.all)(&view) {
-                let Decision { drafts, .. } = controller.decision(Context { view: &view, now: self.now }, &key);
-                assert!(drafts.is_empty(), "{} has not converged at {key}: {drafts:?}", controller.name);
+                let Decision { commands, .. } = controller.decision(Context { view: &view, now: self.now }, &key);
+                assert!(commands.is_empty(), "{} has not converged at {key}: {commands:?}", controller.name);
             }
         }
-        for (number, key, view, now, drafts) in self.made.drain(..) {
+        for (number, key, view, now, commands) in self.made.drain(..) {
             let again = all()[number].decision(Context { view: &view, now }, &key);
-            assert_eq!(again.drafts, drafts, "{} is not reproducible at {key}", all()[number].name);
+            assert_eq!(again.commands, commands, "{} is not reproducible at {key}", all()[number].name);
         }
     }
 

@@ -8,6 +8,10 @@ use super::probe;
 use super::resources::{self, limits};
 use super::spec::{Container, Pod};
 use crate::limits::ERROR_SHOWN;
+use api::kinds::core::pod::conditions::{
+    CONTAINERS_READY, INITIALIZED, POD_READY, POD_READY_TO_START_CONTAINERS, POD_RESIZE_IN_PROGRESS,
+    POD_RESIZE_PENDING, POD_SCHEDULED,
+};
 use api::revision::Millis;
 use serde_json::{Map, Value, json};
 
@@ -62,11 +66,11 @@ pub fn generate(pod: &Pod, observed: &Observed, before: Option<&Value>, host: &H
         .clone()
         .or_else(|| (!gates).then(|| ("ReadinessGatesNotReady", "a readiness gate is not open".to_owned())));
     let mut conditions = vec![
-        condition("PodReadyToStartContainers", observed.sandbox.as_ref().is_some_and(|s| s.ready), None, before, now),
-        condition("Initialized", initialized, late_inits, before, now),
-        condition("Ready", all_ready && gates, pod_cause, before, now),
-        condition("ContainersReady", all_ready, cause, before, now),
-        condition("PodScheduled", true, None, before, now),
+        condition(POD_READY_TO_START_CONTAINERS, observed.sandbox.as_ref().is_some_and(|s| s.ready), None, before, now),
+        condition(INITIALIZED, initialized, late_inits, before, now),
+        condition(POD_READY, all_ready && gates, pod_cause, before, now),
+        condition(CONTAINERS_READY, all_ready, cause, before, now),
+        condition(POD_SCHEDULED, true, None, before, now),
     ];
     conditions.extend(resizing(pod, observed, before, now));
     if pod.metadata.generation > 0 {
@@ -197,7 +201,7 @@ fn resizing(pod: &Pod, observed: &Observed, before: &Value, now: u64) -> Vec<Val
         let failure = observed.failure(&what).map(|failure| ("Error", failure.message.clone()));
         failure.or_else(|| (differs || observed.busy.contains(&what)).then(|| ("", String::new())))
     });
-    let states = [("PodResizePending", observed.resize_pending.clone()), ("PodResizeInProgress", progress)];
+    let states = [(POD_RESIZE_PENDING, observed.resize_pending.clone()), (POD_RESIZE_IN_PROGRESS, progress)];
     let made = states.into_iter().filter_map(|(kind, state)| {
         let (reason, message) = state?;
         let mut condition = condition(kind, true, None, before, now);

@@ -19,11 +19,12 @@ pub(crate) fn count(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> BT
     }
     let events = &evidence.members.reference.events;
     let of = |resource: &str, act: EventType| {
-        events.iter().filter(|event| event.act == act && &*event.object.key.resource == resource).count() as u64
+        events.iter().filter(|event| event.event_type == act && &*event.object.key.resource == resource).count() as u64
     };
     let job_events = |reasons: &[&str]| {
-        let made =
-            events.iter().filter(|event| event.act == EventType::Added && &*event.object.key.resource == "events");
+        let made = events
+            .iter()
+            .filter(|event| event.event_type == EventType::Added && &*event.object.key.resource == "events");
         let reason = |event: &&std::sync::Arc<api::watch_event::WatchEvent>| {
             let field = |path: &str| event.object.facet.field(path).unwrap_or_default();
             field("involvedObject.kind") == "Job" && reasons.contains(&field("reason"))

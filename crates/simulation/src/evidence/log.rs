@@ -103,7 +103,7 @@ pub struct Reference {
 fn initial_events(begun: &View) -> Vec<Arc<WatchEvent>> {
     let added = |object: &Arc<Object>| {
         let (revision, time) = (object.revision, begun.time());
-        Arc::new(WatchEvent { act: EventType::Added, revision, time, object: object.clone(), before: None })
+        Arc::new(WatchEvent { event_type: EventType::Added, revision, time, object: object.clone(), before: None })
     };
     let mut events: Vec<Arc<WatchEvent>> = begun.all().map(added).collect();
     events.sort_by_key(|event| event.revision);

@@ -302,7 +302,7 @@ impl<'a> ObjectVersions<'a> {
 }
 
 fn deleted(event: &WatchEvent) -> bool {
-    event.act == EventType::Deleted
+    event.event_type == EventType::Deleted
 }
 
 /// Checks that a returned object equals the event's object.

@@ -16,7 +16,7 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     let keys: BTreeSet<_> = commands.flat_map(|command| &command.writes).map(|write| &write.key).collect();
     let events = evidence.reference.events.iter().filter(|event| keys.contains(&event.object.key));
     let mut tokens = BTreeMap::new();
-    for event in events.filter(|event| event.act != EventType::Deleted) {
+    for event in events.filter(|event| event.event_type != EventType::Deleted) {
         let value = event.object.value();
         let token = value["data"]["token"].as_str().unwrap_or_default().to_owned();
         let place = (token, event.object.key.clone());

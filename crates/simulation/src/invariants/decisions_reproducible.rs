@@ -71,7 +71,7 @@ fn reproduce(
         if view.revision() < read {
             break;
         }
-        all.extend(reconciler.decide(Context::of(view), key).drafts.into_iter().map(|draft| draft.writes));
+        all.extend(reconciler.decide(Context::of(view), key).commands.into_iter().map(|draft| draft.writes));
     }
     all
 }

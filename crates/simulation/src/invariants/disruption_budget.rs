@@ -21,7 +21,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                     let key = &change.object.key;
                     (&*key.resource, &key.namespace, &*key.name) == ("pods", &event.object.key.namespace, name.as_str())
                 });
-                let Some(pod) = pod.filter(|pod| pod.act == EventType::Deleted || pod.object.facet.deleting.is_some())
+                let Some(pod) =
+                    pod.filter(|pod| pod.event_type == EventType::Deleted || pod.object.facet.deleting.is_some())
                 else {
                     let (key, revision) = (&event.object.key, event.revision);
                     return Err(format!("{key} is consumed at revision {revision} for {name}, which is not deleted"));

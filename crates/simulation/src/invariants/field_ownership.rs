@@ -17,7 +17,7 @@ const MAPS: &str = "configmaps";
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let ours = |event: &&Arc<WatchEvent>| {
         let key = &event.object.key;
-        event.act != EventType::Deleted && *key.resource == *MAPS && *key.namespace == *VERBS_NAMESPACE
+        event.event_type != EventType::Deleted && *key.resource == *MAPS && *key.namespace == *VERBS_NAMESPACE
     };
     let mut brought = BTreeMap::new();
     for event in evidence.members.reference.events.iter().filter(ours) {

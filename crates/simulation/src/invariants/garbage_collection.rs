@@ -19,7 +19,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         for event in &command.changes {
             let object = &event.object;
             let ending = object.facet.deleting.is_some();
-            let begins = event.act == EventType::Deleted || ending;
+            let begins = event.event_type == EventType::Deleted || ending;
             let was = event.before.as_ref().is_some_and(|before| before.facet.deleting.is_some());
             let owner = |object: &Object| {
                 let lives = |uid: u128| living.get(&uid).is_some_and(|ending| !ending);
@@ -30,10 +30,10 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                     return Err(format!("{} is collected while its owner {owner} exists", object.key));
                 }
             }
-            if event.act == EventType::Deleted && &*object.key.resource == "namespaces" {
+            if event.event_type == EventType::Deleted && &*object.key.resource == "namespaces" {
                 check_namespace_removal(command, object)?;
             }
-            if event.act == EventType::Deleted {
+            if event.event_type == EventType::Deleted {
                 living.remove(&object.uid.0);
             } else {
                 living.insert(object.uid.0, ending);

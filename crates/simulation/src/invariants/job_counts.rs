@@ -44,10 +44,10 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 
 /// Applies one event and returns the uid of the affected Job.
 fn fold(all: &mut BTreeMap<u128, JobState>, event: &WatchEvent) -> Option<u128> {
-    let (object, deleted) = (&event.object, event.act == EventType::Deleted);
+    let (object, deleted) = (&event.object, event.event_type == EventType::Deleted);
     if &*object.key.resource == JOBS {
         let uid = object.uid.0;
-        if event.act == EventType::Added {
+        if event.event_type == EventType::Added {
             all.insert(uid, JobState::default());
         }
         if deleted {
@@ -146,7 +146,7 @@ fn check_created_pod(
     event: &WatchEvent,
 ) -> Result<(), String> {
     let (pod, key) = (&event.object, &event.object.key);
-    let owner = pod.facet.controller().filter(|_| event.act == EventType::Added && &*key.resource == "pods");
+    let owner = pod.facet.controller().filter(|_| event.event_type == EventType::Added && &*key.resource == "pods");
     let Some((owner, known)) = owner.and_then(|owner| Some((owner, all.get(&owner.uid)?))) else { return Ok(()) };
     let then = command.read.get(JOBS, &key.namespace, &owner.name).filter(|job| job.uid.0 == owner.uid);
     let most = then.into_iter().chain(&known.job).map(|job| max_active_pods(job)).max().unwrap_or(0);
@@ -160,7 +160,7 @@ fn check_created_pod(
 /// Checks that a finished Job keeps its result and its success count.
 fn check_result_is_final(event: &WatchEvent) -> Result<(), String> {
     let before =
-        event.before.as_ref().filter(|_| &*event.object.key.resource == JOBS && event.act != EventType::Deleted);
+        event.before.as_ref().filter(|_| &*event.object.key.resource == JOBS && event.event_type != EventType::Deleted);
     let Some((was, is)) = before.map(|before| (before.value(), event.object.value())) else { return Ok(()) };
     let all = ["Complete", "Failed"];
     let same = all.iter().all(|kind| ended(&was, &[kind]) == ended(&is, &[kind])) && succeeded(&was) == succeeded(&is);

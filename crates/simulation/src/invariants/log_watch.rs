@@ -22,11 +22,11 @@ fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), String>
         let Some(event) = wanted.next() else {
             return Err(format!("{subject} received {:?}, but the log has no further event", given.object));
         };
-        let whole = (given.act, given.revision, given.time) == (event.act, event.revision, event.time);
+        let whole = (given.event_type, given.revision, given.time) == (event.event_type, event.revision, event.time);
         if !whole || given.object != event.object {
             return Err(format!(
                 "{subject} received {:?} {:?}, not {:?} {:?}",
-                given.act, given.object, event.act, event.object
+                given.event_type, given.object, event.event_type, event.object
             ));
         }
     }

@@ -14,7 +14,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name)
         };
         // A recreated object starts a new count.
-        if before.uid != event.object.uid || event.act == api::watch_event::EventType::Deleted {
+        if before.uid != event.object.uid || event.event_type == api::watch_event::EventType::Deleted {
             continue;
         }
         let (old, new) = (before.value(), event.object.value());

@@ -26,7 +26,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             let before = event.before.as_deref().map(node).unwrap_or_default();
             let (pod, name) = (&event.object, node(&event.object));
             let finished = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
-            if event.act == EventType::Deleted || finished || name.is_empty() {
+            if event.event_type == EventType::Deleted || finished || name.is_empty() {
                 used.pods.remove(&pod.uid.to_string());
                 continue;
             }

@@ -32,7 +32,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             state.fold(event);
         }
         // A command is atomic, so only its final state is checked.
-        for event in command.changes.iter().filter(|event| event.act != EventType::Deleted) {
+        for event in command.changes.iter().filter(|event| event.event_type != EventType::Deleted) {
             state.check_write(event, command.read.revision())?;
         }
     }
@@ -62,7 +62,7 @@ impl QuotaState {
             return;
         }
         let there = self.objects.entry(key.namespace.clone()).or_default();
-        if event.act == EventType::Deleted {
+        if event.event_type == EventType::Deleted {
             there.remove(key);
             self.quotas.remove(key);
             return;

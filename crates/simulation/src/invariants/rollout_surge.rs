@@ -34,7 +34,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         // A command is atomic, so only its final state is checked.
         for event in &command.changes {
             match &*event.object.key.resource {
-                "pods" if event.act == EventType::Added => now.pod(command, event)?,
+                "pods" if event.event_type == EventType::Added => now.pod(command, event)?,
                 SETS => {
                     now.set(command, event)?;
                     check_scale_down(command, event)?;
@@ -53,7 +53,7 @@ fn replicas(object: &Object) -> i64 {
 impl ReplicaState {
     fn fold(&mut self, event: &WatchEvent) {
         let object = &event.object;
-        let deleted = event.act == EventType::Deleted;
+        let deleted = event.event_type == EventType::Deleted;
         let resource = &*object.key.resource;
         if ![DEPLOYMENTS, SETS, "pods"].contains(&resource) {
             return;
@@ -99,7 +99,10 @@ impl ReplicaState {
     fn set(&self, command: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
         let before = event.before.as_deref().map_or(0, replicas);
         let Some(owner) = event.object.facet.controller() else { return Ok(()) };
-        if event.act == EventType::Deleted || replicas(&event.object) <= before || owner.kind.as_ref() != "Deployment" {
+        if event.event_type == EventType::Deleted
+            || replicas(&event.object) <= before
+            || owner.kind.as_ref() != "Deployment"
+        {
             return Ok(());
         }
         let wanted = self.most(command, DEPLOYMENTS, &event.object.key.namespace, owner, |object, _| {
@@ -133,7 +136,9 @@ impl ReplicaState {
 /// Checks that scaling a ReplicaSet down leaves enough available pods in the decision's view. Scaling the Deployment
 /// itself is exempt.
 fn check_scale_down(command: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
-    let Some(before) = event.before.as_deref().filter(|_| event.act != EventType::Deleted) else { return Ok(()) };
+    let Some(before) = event.before.as_deref().filter(|_| event.event_type != EventType::Deleted) else {
+        return Ok(());
+    };
     let (Some(owner), namespace) = (event.object.facet.controller(), &event.object.key.namespace) else {
         return Ok(());
     };

@@ -25,7 +25,7 @@ fn check_event(view: &View, event: &WatchEvent) -> Result<(), String> {
     let set = view.get(SETS, namespace, &owner.name).filter(|set| set.uid.0 == owner.uid).map(|set| set.value());
     let Some(set) = set.filter(|set| set["spec"]["podManagementPolicy"] != "Parallel") else { return Ok(()) };
     let (key, revision) = (&pod.key, event.revision);
-    if event.act == EventType::Added {
+    if event.event_type == EventType::Added {
         let start = set["spec"]["ordinals"]["start"].as_u64().unwrap_or(0);
         let ordinal = pod.key.name.rsplit('-').next().and_then(|digits| digits.parse().ok()).unwrap_or(0);
         let ready =
@@ -35,8 +35,8 @@ fn check_event(view: &View, event: &WatchEvent) -> Result<(), String> {
             None => Ok(()),
         };
     }
-    let begins =
-        (event.act == EventType::Deleted || event.object.facet.deleting.is_some()) && pod.facet.deleting.is_none();
+    let begins = (event.event_type == EventType::Deleted || event.object.facet.deleting.is_some())
+        && pod.facet.deleting.is_none();
     let finished = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
     if !begins || finished {
         return Ok(());

@@ -11,7 +11,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut created = BTreeMap::new();
     for event in &evidence.members.reference.events {
         let object = &event.object;
-        if event.act == EventType::Added {
+        if event.event_type == EventType::Added {
             if let Some(before) = created.insert(object.uid.0, object.key.clone()) {
                 return Err(format!("{} and {before} have the uid {}", object.key, object.uid));
             }
@@ -29,7 +29,7 @@ fn check_addresses(evidence: &Evidence) -> Result<(), String> {
         for before in event.before.as_deref().map(allocations).unwrap_or_default() {
             held.remove(&before);
         }
-        if event.act == EventType::Deleted {
+        if event.event_type == EventType::Deleted {
             continue;
         }
         let key = event.object.key.clone();

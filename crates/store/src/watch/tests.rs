@@ -33,8 +33,8 @@ fn object(resource: &str, namespace: &str, name: &str, node: &str, revision: u64
 }
 
 fn event(revision: u64, object: Arc<Object>, before: Option<Arc<Object>>) -> Arc<WatchEvent> {
-    let act = if before.is_some() { EventType::Modified } else { EventType::Added };
-    Arc::new(WatchEvent { act, revision: Revision(revision), time: Millis(0), object, before })
+    let event_type = if before.is_some() { EventType::Modified } else { EventType::Added };
+    Arc::new(WatchEvent { event_type, revision: Revision(revision), time: Millis(0), object, before })
 }
 
 fn pod(revision: u64, namespace: &str, name: &str, node: &str) -> Arc<WatchEvent> {

@@ -79,8 +79,8 @@ pub(super) fn capabilities(pod: PodParts<'_>) -> Option<Violation> {
 }
 
 pub(super) fn host_namespaces(pod: PodParts<'_>) -> Option<Violation> {
-    let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|member| pod.spec[*member] == true);
-    let shared: Vec<String> = shared.map(|member| format!("{member}=true")).collect();
+    let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|field| pod.spec[*field] == true);
+    let shared: Vec<String> = shared.map(|field| format!("{field}=true")).collect();
     if shared.is_empty() { None } else { violation("host namespaces", shared.join(", ")) }
 }
 
@@ -112,8 +112,8 @@ pub(super) fn host_ports(pod: PodParts<'_>) -> Option<Violation> {
 
 /// The hosts that a container's probes and hooks name.
 fn hosts(container: &Value) -> BTreeSet<&str> {
-    let probes = ["livenessProbe", "readinessProbe", "startupProbe"].iter().map(|member| &container[member]);
-    let hooks = ["postStart", "preStop"].iter().map(|member| &container["lifecycle"][member]);
+    let probes = ["livenessProbe", "readinessProbe", "startupProbe"].iter().map(|field| &container[field]);
+    let hooks = ["postStart", "preStop"].iter().map(|field| &container["lifecycle"][field]);
     let handlers = probes.chain(hooks).flat_map(|handler| [&handler["httpGet"], &handler["tcpSocket"]]);
     handlers.filter_map(|way| way["host"].as_str()).filter(|host: &&str| !host.is_empty()).collect()
 }
@@ -162,7 +162,7 @@ pub(super) fn se_linux_1_31(pod: PodParts<'_>) -> Option<Violation> {
 fn se_linux_of(pod: PodParts<'_>, allowed: &[&str]) -> Option<Violation> {
     let options = |context: &Value| {
         let options = &context["seLinuxOptions"];
-        let set = |member: &str| options[member].as_str().is_some_and(|text| !text.is_empty());
+        let set = |field: &str| options[field].as_str().is_some_and(|text| !text.is_empty());
         let types = disallowed([&options["type"]].into_iter(), allowed).into_iter().map(str::to_owned).collect();
         (types, set("user"), set("role"))
     };

@@ -83,8 +83,8 @@ fn minor(text: &str) -> Option<u32> {
     digits.parse().ok().filter(|_| plain)
 }
 
-fn invalid(label: &str, value: &str, why: &str) -> Cause {
-    let (message, field) = (format!("Invalid value: {value:?}: {why}"), format!("metadata.labels[{label}]"));
+fn invalid(label: &str, value: &str, detail: &str) -> Cause {
+    let (message, field) = (format!("Invalid value: {value:?}: {detail}"), format!("metadata.labels[{label}]"));
     Cause { reason: "FieldValueInvalid", message, field }
 }
 

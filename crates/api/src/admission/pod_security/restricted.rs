@@ -52,8 +52,8 @@ const VOLUMES: [&str; 8] =
 pub(super) fn volumes(pod: PodParts<'_>) -> Option<Violation> {
     let kind = |volume: &Value| {
         let members = volume.as_object().into_iter().flatten();
-        let mut kinds = members.filter(|(member, value)| *member != "name" && !value.is_null());
-        kinds.next().map_or_else(|| "unknown".to_owned(), |(member, _)| member.clone())
+        let mut kinds = members.filter(|(field, value)| *field != "name" && !value.is_null());
+        kinds.next().map_or_else(|| "unknown".to_owned(), |(field, _)| field.clone())
     };
     let bad = |volume: &&Value| !VOLUMES.iter().any(|allowed| !volume[*allowed].is_null());
     let bad: Vec<&Value> = items(pod.spec, "volumes").iter().filter(bad).collect();

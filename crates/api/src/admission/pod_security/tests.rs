@@ -149,21 +149,21 @@ fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
     let refused = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({"privileged": true}))).expect_err("privileged");
     let want = "pods \"q\" is forbidden: violates PodSecurity \"baseline:latest\": privileged (container \"a\" must not set securityContext.privileged=true)";
     assert_eq!((refused.code, refused.message.as_str()), (403, want));
-    let notes = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({}))).expect("told only");
+    let response = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({}))).expect("told only");
     assert!(
-        notes.warnings[0]
+        response.warnings[0]
             .starts_with("would violate PodSecurity \"restricted:v1.20\": allowPrivilegeEscalation != false ("),
-        "{notes:?}"
+        "{response:?}"
     );
-    assert_eq!(notes.audit["pod-security.kubernetes.io/enforce-policy"], "baseline:latest");
+    assert_eq!(response.audit["pod-security.kubernetes.io/enforce-policy"], "baseline:latest");
     assert!(
-        notes.audit["pod-security.kubernetes.io/audit-violations"]
+        response.audit["pod-security.kubernetes.io/audit-violations"]
             .starts_with("would violate PodSecurity \"restricted:latest\": ")
     );
     let template = json!({"spec": one(&json!({"privileged": true}))});
     let mut deployment = json!({"metadata": {"name": "d", "namespace": "a"}, "spec": {"template": template}});
-    let notes = cluster.create(&[&PLUGIN], "deployments.apps", &mut deployment).expect("templates are only told of");
-    assert_eq!(notes.warnings.len(), 1);
+    let response = cluster.create(&[&PLUGIN], "deployments.apps", &mut deployment).expect("templates are only told of");
+    assert_eq!(response.warnings.len(), 1);
     let old = pod(json!({"privileged": true}));
     assert!(
         cluster.admit_and_validate(&[&PLUGIN], "pods", "", Some(&old), &mut old.clone()).is_ok(),
@@ -183,19 +183,19 @@ fn labels_are_checked_and_a_stricter_policy_says_whom_it_would_refuse() {
     let want = "Namespace \"a\" is invalid: metadata.labels[pod-security.kubernetes.io/enforce]: Invalid value: \"strict\": must be one of privileged, baseline, restricted";
     assert_eq!((refused.code, refused.message.as_str()), (422, want));
     let old = namespace("privileged");
-    let notes =
+    let response =
         cluster.admit_and_validate(&[&PLUGIN], "namespaces", "", Some(&old), &mut namespace("baseline")).expect("told");
     let want = [
         "existing pods in namespace \"a\" violate the new PodSecurity enforce level \"baseline:latest\"",
         "p: privileged",
     ];
-    assert_eq!(notes.warnings, want);
-    let notes = cluster.admit_and_validate(
+    assert_eq!(response.warnings, want);
+    let response = cluster.admit_and_validate(
         &[&PLUGIN],
         "namespaces",
         "",
         Some(&namespace("restricted")),
         &mut namespace("baseline"),
     );
-    assert!(notes.expect("laxer").warnings.is_empty());
+    assert!(response.expect("laxer").warnings.is_empty());
 }

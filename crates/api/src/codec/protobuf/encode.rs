@@ -13,11 +13,11 @@ use crate::status::Status;
 
 /// Encodes objects of one message type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Printer {
+pub struct Encoder {
     message: u16,
 }
 
-impl Printer {
+impl Encoder {
     /// Returns the encoder of the named message, or `None` if it is unknown.
     #[must_use]
     pub fn of(message: &str) -> Option<Self> {
@@ -104,8 +104,8 @@ const LIST_BYTES: usize = 4_096;
 /// Unknown's contentEncoding and contentType, both empty.
 const NO_CONTENT_TYPE: &[u8] = &[0x1a, 0, 0x22, 0];
 
-fn encoding_error(why: serde_json::Error) -> Status {
-    Status::internal(format!("cannot encode the object as protobuf: {why}"))
+fn encoding_error(error: serde_json::Error) -> Status {
+    Status::internal(format!("cannot encode the object as protobuf: {error}"))
 }
 
 fn envelope(out: &mut ReverseWriter, api_version: &str, kind: &str) {

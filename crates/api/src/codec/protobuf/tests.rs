@@ -102,7 +102,7 @@ fn special_scalars() {
 fn every_kind_can_be_named() {
     for kind in crate::kinds::builtin() {
         let value = parse(&envelope(&kind.api_version(), &kind.kind, &meta("n")))
-            .unwrap_or_else(|why| panic!("{}: {why}", kind.kind));
+            .unwrap_or_else(|error| panic!("{}: {error}", kind.kind));
         assert_eq!(value["metadata"]["name"], "n", "{}", kind.kind);
     }
     for (version, kind) in [

@@ -3,7 +3,7 @@
 
 /// Returns the line (from 1) and the key of each path in `duplicates`.
 #[must_use]
-pub fn twice(document: &[u8], duplicates: &[String]) -> Vec<(usize, String)> {
+pub fn duplicate_lines(document: &[u8], duplicates: &[String]) -> Vec<(usize, String)> {
     let text = String::from_utf8_lossy(document);
     let mut seen = block_duplicates(&text);
     let mut found = Vec::new();
@@ -58,13 +58,13 @@ fn key(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::twice;
+    use super::duplicate_lines;
 
     #[test]
     fn the_second_is_named_by_its_line() {
         let text = "\napiVersion: v1\nspec:\n  foo: a\n  ports:\n  - name: x\n    port: 1\n  - name: y\n    name: z\n  foo: b\n";
-        let told = twice(text.as_bytes(), &["spec.ports[1].name".into(), "spec.foo".into()]);
-        assert_eq!(told, [(9, "name".to_owned()), (10, "foo".to_owned())]);
-        assert_eq!(twice(b"{\"a\": 1,\n\"a\": 2}", &["a".into()]), [(2, "a".to_owned())]);
+        let messages = duplicate_lines(text.as_bytes(), &["spec.ports[1].name".into(), "spec.foo".into()]);
+        assert_eq!(messages, [(9, "name".to_owned()), (10, "foo".to_owned())]);
+        assert_eq!(duplicate_lines(b"{\"a\": 1,\n\"a\": 2}", &["a".into()]), [(2, "a".to_owned())]);
     }
 }

@@ -22,10 +22,7 @@ pub const STRATEGY: Strategy = Strategy {
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     prepare: establish,
     warnings,
-    delete: DeleteStrategy {
-        mark_terminating: |definition, now| names::terminate(definition, &now.rfc3339()),
-        ..DeleteStrategy::NONE
-    },
+    delete: DeleteStrategy { mark_terminating: names::terminate, ..DeleteStrategy::NONE },
     ..Strategy::NONE
 };
 
@@ -50,7 +47,7 @@ fn establish(request: &AdmissionRequest<'_>, definition: &mut Value) -> Result<(
     for other in request.cluster.list(&request.kind.resource, None) {
         accepted.add(definition, &other.value());
     }
-    names::update_status(definition, &accepted, &request.now.rfc3339());
+    names::update_status(definition, &accepted, request.now);
     Ok(())
 }
 

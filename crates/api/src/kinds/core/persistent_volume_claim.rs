@@ -1,7 +1,7 @@
 //! PersistentVolumeClaim: a request for storage.
 use crate::kinds::core::pod::resources::amounts;
 use crate::kinds::defaults::{object_mut, set};
-use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
+use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy, UsageEvaluator};
 use crate::quantity::{Amounts, Quantity, thousandths};
 use crate::table::cells;
 use crate::table::column::Column;
@@ -21,10 +21,11 @@ pub const STRATEGY: Strategy = Strategy {
         ..SubresourceStrategy::STATUS
     }],
     columns: COLUMNS,
-    quota: QuotaEvaluator::Usage {
+    quota: QuotaEvaluator::Usage(&UsageEvaluator {
         tracks: |name| matches!(name, RESOURCE | "requests.storage") || name.contains(STORAGE_CLASS_SUFFIX),
         usage: quota_usage,
-    },
+        ..UsageEvaluator::NONE
+    }),
     ..Strategy::NONE
 };
 

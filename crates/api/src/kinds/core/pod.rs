@@ -1,13 +1,14 @@
 //! Pod: containers that run together on one node. The modules below also serve the pod templates of other kinds.
 pub(crate) mod affinity;
 mod columns;
+pub mod conditions;
 mod containers;
 pub(crate) mod defaults;
 mod environment;
 mod os;
 mod probes;
 pub mod qos;
-pub(crate) mod quota;
+mod quota;
 pub mod references;
 mod resize;
 pub mod resources;
@@ -70,11 +71,11 @@ pub const STRATEGY: Strategy = Strategy {
     ],
     amounts: resources::scheduling_requests,
     columns: columns::COLUMNS,
-    quota: QuotaEvaluator::Usage { tracks: |name| name == "pods", usage: quota::usage },
+    quota: QuotaEvaluator::Usage(&quota::EVALUATOR),
     generation: true,
     reset_fields,
     prepare,
-    delete: DeleteStrategy { grace_seconds, ..DeleteStrategy::NONE },
+    delete: DeleteStrategy { grace_seconds: Some(grace_seconds), ..DeleteStrategy::NONE },
     ..Strategy::NONE
 };
 

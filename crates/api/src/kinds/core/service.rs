@@ -5,7 +5,7 @@ pub(crate) mod validation;
 use crate::admission::request::AdmissionRequest;
 use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
 use crate::kinds::selectable_fields::SelectableField;
-use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
+use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy, UsageEvaluator};
 use crate::quantity::{Amounts, Quantity};
 use crate::table::cells;
 use crate::table::column::Column;
@@ -27,10 +27,11 @@ pub const STRATEGY: Strategy = Strategy {
     }],
     selectable_fields: &[SelectableField::at("spec.clusterIP"), SelectableField::at("spec.type")],
     columns: COLUMNS,
-    quota: QuotaEvaluator::Usage {
+    quota: QuotaEvaluator::Usage(&UsageEvaluator {
         tracks: |name| matches!(name, "services" | "services.loadbalancers" | "services.nodeports"),
         usage: |service, usage| quota_usage(&service["spec"], usage),
-    },
+        ..UsageEvaluator::NONE
+    }),
     create_on_update: true,
     reset_fields,
     allocate: Some(allocation::allocate),

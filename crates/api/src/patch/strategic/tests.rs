@@ -125,9 +125,9 @@ fn long_lists_are_merged_in_order() {
     let merged = patched(&live, &deployment(patch));
     let merged = merged["spec"]["template"]["spec"]["containers"].as_array().expect("a list").clone();
     assert_eq!((merged.len(), &merged[0]["name"], &merged[10_000]["name"]), (30_000, &json!("c29999"), &json!("c0")));
-    let gone: Vec<Value> =
+    let removed: Vec<Value> =
         (0..20_000).map(|number| json!({"name": format!("c{number}"), "$patch": "delete"})).collect();
-    let left = patched(&live, &deployment(json!({"containers": gone})));
+    let left = patched(&live, &deployment(json!({"containers": removed})));
     assert_eq!(left["spec"]["template"]["spec"]["containers"], json!([]));
 }
 

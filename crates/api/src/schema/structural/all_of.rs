@@ -10,26 +10,27 @@ pub(super) fn check_subschemas(
     limits: &Constraints,
     tried: &dyn Fn(&SchemaNode) -> FieldErrors,
     path: &str,
-    problems: &mut FieldErrors,
+    errors: &mut FieldErrors,
 ) {
-    let whole = |problems: &mut FieldErrors, why: &str, best: Option<FieldErrors>| {
-        problems.invalid_text(NO_FIELD, "", &format!("{path:?} {why}"));
-        problems.causes.extend(best.into_iter().flat_map(|best| best.causes));
+    let whole = |errors: &mut FieldErrors, detail: &str, best: Option<FieldErrors>| {
+        errors.invalid_text(NO_FIELD, "", &format!("{path:?} {detail}"));
+        errors.causes.extend(best.into_iter().flat_map(|best| best.causes));
     };
     if !limits.any_of.is_empty() {
         let tries: Vec<FieldErrors> = limits.any_of.iter().map(|node| tried(node)).collect();
         if tries.iter().all(|inner| !inner.causes.is_empty()) {
-            whole(problems, "must validate at least one schema (anyOf)", best(tries));
+            whole(errors, "must validate at least one schema (anyOf)", best(tries));
         }
     }
     if !limits.one_of.is_empty() {
         let tries: Vec<FieldErrors> = limits.one_of.iter().map(|node| tried(node)).collect();
         match tries.iter().filter(|inner| inner.causes.is_empty()).count() {
             1 => {}
-            0 => whole(problems, "must validate one and only one schema (oneOf). Found none valid", best(tries)),
+            0 => whole(errors, "must validate one and only one schema (oneOf). Found none valid", best(tries)),
             several => {
-                let why = format!("must validate one and only one schema (oneOf). Found {several} valid alternatives");
-                whole(problems, &why, None);
+                let detail =
+                    format!("must validate one and only one schema (oneOf). Found {several} valid alternatives");
+                whole(errors, &detail, None);
             }
         }
     }
@@ -38,12 +39,12 @@ pub(super) fn check_subschemas(
         let valid = tries.iter().filter(|inner| inner.causes.is_empty()).count();
         if valid < tries.len() {
             let none = if valid == 0 { ". None validated" } else { "" };
-            problems.causes.extend(tries.into_iter().flat_map(|inner| inner.causes));
-            problems.invalid_text(NO_FIELD, "", &format!("{path:?} must validate all the schemas (allOf){none}"));
+            errors.causes.extend(tries.into_iter().flat_map(|inner| inner.causes));
+            errors.invalid_text(NO_FIELD, "", &format!("{path:?} must validate all the schemas (allOf){none}"));
         }
     }
     if limits.not.as_deref().is_some_and(|node| tried(node).causes.is_empty()) {
-        problems.invalid_text(NO_FIELD, "", &format!("{path:?} must not validate the schema (not)"));
+        errors.invalid_text(NO_FIELD, "", &format!("{path:?} must not validate the schema (not)"));
     }
 }
 

@@ -9,49 +9,49 @@ use std::collections::BTreeMap;
 /// Validation stops after this many errors.
 const ERRORS_MAX: usize = 100;
 
-pub(super) fn root(node: &SchemaNode, value: &Value, old: Option<&Value>, problems: &mut FieldErrors) {
-    check_value(node, value, old, "", problems);
+pub(super) fn root(node: &SchemaNode, value: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
+    check_value(node, value, old, "", errors);
 }
 
 /// Validates the single value at `path`.
-pub(super) fn at_path(node: &SchemaNode, value: &Value, path: &str, problems: &mut FieldErrors) {
-    check_value(node, value, None, path, problems);
+pub(super) fn at_path(node: &SchemaNode, value: &Value, path: &str, errors: &mut FieldErrors) {
+    check_value(node, value, None, path, errors);
 }
 
-fn check_value(node: &SchemaNode, value: &Value, old: Option<&Value>, path: &str, problems: &mut FieldErrors) {
-    if problems.causes.len() >= ERRORS_MAX || old == Some(value) {
+fn check_value(node: &SchemaNode, value: &Value, old: Option<&Value>, path: &str, errors: &mut FieldErrors) {
+    if errors.causes.len() >= ERRORS_MAX || old == Some(value) {
         return;
     }
     if value.is_null() && (node.nullable || node.kind.is_empty() && !node.int_or_string) {
         return;
     }
     if !has_type(node, value) {
-        return report_wrong_type(node, value, path, problems);
+        return report_wrong_type(node, value, path, errors);
     }
-    check_constraints(&node.limits, value, path, problems);
+    check_constraints(&node.limits, value, path, errors);
     match value {
         Value::Object(members) => {
             for name in node.limits.required.iter().filter(|name| !members.contains_key(&***name)) {
-                problems.required(below(path, name), "");
+                errors.required(below(path, name), "");
             }
             // Any change to an atomic map makes all its fields count as changed.
             let old = old.filter(|_| !node.atomic);
-            for (name, member) in members {
+            for (name, field) in members {
                 let inner = match (node.properties.get(name.as_str()), &node.additional) {
                     (Some(inner), _) => inner,
                     (None, AdditionalProperties::Of(inner)) => inner,
                     _ => continue,
                 };
-                check_value(inner, member, old.and_then(|old| old.get(name)), &below(path, name), problems);
+                check_value(inner, field, old.and_then(|old| old.get(name)), &below(path, name), errors);
             }
         }
         Value::Array(items) => {
-            unique(node, items, path, problems);
+            unique(node, items, path, errors);
             if let Some(inner) = &node.items {
                 let before = by_key(node, old);
                 for (at, item) in items.iter().enumerate() {
                     let old = identity(&node.unique, item).and_then(|key| before.get(&key.to_string()).copied());
-                    check_value(inner, item, old, &format!("{path}[{at}]"), problems);
+                    check_value(inner, item, old, &format!("{path}[{at}]"), errors);
                 }
             }
         }
@@ -62,7 +62,7 @@ fn check_value(node: &SchemaNode, value: &Value, old: Option<&Value>, path: &str
         check_value(node, value, old, path, &mut inner);
         inner
     };
-    check_subschemas(&node.limits, &tried, path, problems);
+    check_subschemas(&node.limits, &tried, path, errors);
 }
 
 /// Indexes the old items of a keyed list. Items of other lists cannot be matched with old ones.
@@ -97,7 +97,7 @@ fn is_integer(value: &Value) -> bool {
     value.is_i64() || value.is_u64() || value.as_f64().is_some_and(|number| number.fract() == 0.0)
 }
 
-fn report_wrong_type(node: &SchemaNode, value: &Value, path: &str, problems: &mut FieldErrors) {
+fn report_wrong_type(node: &SchemaNode, value: &Value, path: &str, errors: &mut FieldErrors) {
     let wanted = if node.int_or_string { "integer,string" } else { &*node.kind };
     let found = match value {
         Value::Null => "null",
@@ -108,20 +108,20 @@ fn report_wrong_type(node: &SchemaNode, value: &Value, path: &str, problems: &mu
         Value::Array(_) => "array",
         Value::Object(_) => "object",
     };
-    let why = format!("{path} in body must be of type {wanted}: {found:?}");
-    problems.wrong_type(path, found, &why);
+    let detail = format!("{path} in body must be of type {wanted}: {found:?}");
+    errors.wrong_type(path, found, &detail);
 }
 
-fn check_constraints(limits: &Constraints, value: &Value, path: &str, problems: &mut FieldErrors) {
+fn check_constraints(limits: &Constraints, value: &Value, path: &str, errors: &mut FieldErrors) {
     if !limits.one_of_values.is_empty() && !limits.one_of_values.iter().any(|known| same(known, value)) {
         let known: Vec<String> = limits.one_of_values.iter().map(plain).collect();
-        problems.unsupported_unsorted(path, value, &known.iter().map(String::as_str).collect::<Vec<_>>());
+        errors.unsupported_unsorted(path, value, &known.iter().map(String::as_str).collect::<Vec<_>>());
     }
     match value {
-        Value::Number(_) => check_number(limits, value, path, problems),
-        Value::String(text) => check_string(limits, text, path, problems),
-        Value::Array(items) => check_size(items.len() as u64, limits.items, "items", value, path, problems),
-        Value::Object(members) => check_size(members.len() as u64, limits.members, "properties", value, path, problems),
+        Value::Number(_) => check_number(limits, value, path, errors),
+        Value::String(text) => check_string(limits, text, path, errors),
+        Value::Array(items) => check_size(items.len() as u64, limits.items, "items", value, path, errors),
+        Value::Object(members) => check_size(members.len() as u64, limits.members, "properties", value, path, errors),
         _ => {}
     }
 }
@@ -131,9 +131,9 @@ fn same(a: &Value, b: &Value) -> bool {
     a == b || (a.is_number() && b.is_number() && a.as_f64() == b.as_f64())
 }
 
-fn check_number(limits: &Constraints, value: &Value, path: &str, problems: &mut FieldErrors) {
+fn check_number(limits: &Constraints, value: &Value, path: &str, errors: &mut FieldErrors) {
     let Some(number) = value.as_f64() else { return };
-    let mut wrong = |why: String| problems.invalid(path, value, &format!("{path} in body {why}"));
+    let mut wrong = |detail: String| errors.invalid(path, value, &format!("{path} in body {detail}"));
     // For an integer value, print the bounds as integers.
     let float = |bound: f64| if value.is_f64() { float(bound) } else { format!("{:.0}", bound.trunc()) };
     match limits.minimum {
@@ -165,8 +165,8 @@ fn float(number: f64) -> String {
     format!("{digits}e{sign}{power:0>2}")
 }
 
-fn check_string(limits: &Constraints, text: &str, path: &str, problems: &mut FieldErrors) {
-    let mut wrong = |why: String| problems.invalid_text(path, text, &format!("{path} in body {why}"));
+fn check_string(limits: &Constraints, text: &str, path: &str, errors: &mut FieldErrors) {
+    let mut wrong = |detail: String| errors.invalid_text(path, text, &format!("{path} in body {detail}"));
     let length = text.chars().count() as u64;
     if let Some(least) = limits.length.0.filter(|least| length < *least) {
         wrong(format!("should be at least {least} chars long"));
@@ -178,7 +178,7 @@ fn check_string(limits: &Constraints, text: &str, path: &str, problems: &mut Fie
         wrong(format!("must be of type {}: {text:?}", limits.format));
     }
     if let Some(most) = limits.length.1.filter(|most| length > *most) {
-        problems.too_long(path, usize::try_from(most).unwrap_or(usize::MAX));
+        errors.too_long(path, usize::try_from(most).unwrap_or(usize::MAX));
     }
 }
 
@@ -188,13 +188,13 @@ fn check_size(
     what: &str,
     value: &Value,
     path: &str,
-    problems: &mut FieldErrors,
+    errors: &mut FieldErrors,
 ) {
     if let Some(least) = bounds.0.filter(|least| count < *least) {
-        problems.invalid(path, value, &format!("{path} in body should have at least {least} {what}"));
+        errors.invalid(path, value, &format!("{path} in body should have at least {least} {what}"));
     }
     if let Some(most) = bounds.1.filter(|most| count > *most) {
-        problems.too_many(path, count, most);
+        errors.too_many(path, count, most);
     }
 }
 
@@ -213,12 +213,12 @@ fn identity(unique: &Unique, item: &Value) -> Option<Value> {
     }
 }
 
-fn unique(node: &SchemaNode, items: &[Value], path: &str, problems: &mut FieldErrors) {
+fn unique(node: &SchemaNode, items: &[Value], path: &str, errors: &mut FieldErrors) {
     let mut seen = std::collections::BTreeSet::new();
     for (at, item) in items.iter().enumerate() {
         let Some(identity) = identity(&node.unique, item) else { return };
         if !seen.insert(identity.to_string()) {
-            problems.duplicate(format!("{path}[{at}]"), &identity);
+            errors.duplicate(format!("{path}[{at}]"), &identity);
         }
     }
 }

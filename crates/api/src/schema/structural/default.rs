@@ -19,13 +19,13 @@ fn apply_defaults(node: &SchemaNode, value: &mut Value) {
                 if let (true, Some(default)) = (missing, &inner.default) {
                     members.insert(name.to_string(), default.clone());
                 }
-                if let Some(member) = members.get_mut(&**name) {
-                    apply_defaults(inner, member);
+                if let Some(field) = members.get_mut(&**name) {
+                    apply_defaults(inner, field);
                 }
             }
             if let AdditionalProperties::Of(inner) = &node.additional {
                 let others = members.iter_mut().filter(|(name, _)| !node.properties.contains_key(name.as_str()));
-                others.for_each(|(_, member)| apply_defaults(inner, member));
+                others.for_each(|(_, field)| apply_defaults(inner, field));
             }
         }
         Value::Array(items) => {

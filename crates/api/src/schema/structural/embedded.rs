@@ -5,14 +5,14 @@ use serde_json::Value;
 pub(super) fn find<'v>(node: &SchemaNode, value: &'v Value, path: &str, found: &mut Vec<(String, &'v Value)>) {
     match value {
         Value::Object(members) => {
-            for (name, member) in members {
+            for (name, field) in members {
                 let inner = match (node.properties.get(name.as_str()), &node.additional) {
                     (Some(inner), _) => inner,
                     (None, AdditionalProperties::Of(inner)) => inner,
                     _ => continue,
                 };
                 let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                one(inner, member, path, found);
+                one(inner, field, path, found);
             }
         }
         Value::Array(items) => {

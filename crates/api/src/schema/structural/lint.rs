@@ -14,104 +14,104 @@ use serde_json::Value;
 /// Validates the schema at `path`. `status` says whether its version has the status subresource.
 ///
 /// CEL rules (`x-kubernetes-validations`) are stored but not checked; the client gets a warning.
-pub fn lint(schema: &Value, status: bool, path: &str, problems: &mut FieldErrors) {
-    let before = problems.causes.len();
-    root::check(schema, status, path, problems);
+pub fn lint(schema: &Value, status: bool, path: &str, errors: &mut FieldErrors) {
+    let before = errors.causes.len();
+    root::check(schema, status, path, errors);
     let mut structural = FieldErrors::default();
     invariants(schema, SchemaPosition::Root, path, &mut structural);
     complete::check(schema, path, &mut structural);
     structural.causes.sort_by(|a, b| (&a.field, &a.message).cmp(&(&b.field, &b.message)));
     structural.causes.dedup();
     let sound = structural.causes.is_empty();
-    problems.causes.append(&mut structural.causes);
+    errors.causes.append(&mut structural.causes);
     // Parse errors (a pattern too large, nesting too deep) are reported only if there are no other errors.
     let mut unreadable = FieldErrors::default();
     let read: SchemaNode = node::read(schema, path, &mut unreadable);
     if sound && unreadable.causes.is_empty() {
-        defaults::check(&read, path, problems);
+        defaults::check(&read, path, errors);
     }
-    openapi::check(schema, path, problems);
-    if problems.causes.len() == before {
-        problems.causes.append(&mut unreadable.causes);
+    openapi::check(schema, path, errors);
+    if errors.causes.len() == before {
+        errors.causes.append(&mut unreadable.causes);
     }
 }
 
 /// Checks the rules for every schema outside `allOf`, `anyOf`, `oneOf` and `not`.
-fn invariants(schema: &Value, level: SchemaPosition, path: &str, problems: &mut FieldErrors) {
+fn invariants(schema: &Value, level: SchemaPosition, path: &str, errors: &mut FieldErrors) {
     let kind = text(schema, "type");
     if kind == "array" && schema["items"].is_null() {
-        problems.required(format!("{path}.items"), "must be specified");
+        errors.required(format!("{path}.items"), "must be specified");
     }
     if schema["items"].is_object() {
-        invariants(&schema["items"], SchemaPosition::Item, &format!("{path}.items"), problems);
+        invariants(&schema["items"], SchemaPosition::Item, &format!("{path}.items"), errors);
     }
     for (name, inner) in members(schema, "properties") {
-        invariants(inner, SchemaPosition::Field, &format!("{path}.properties[{name}]"), problems);
+        invariants(inner, SchemaPosition::Field, &format!("{path}.properties[{name}]"), errors);
     }
     let additional = &schema["additionalProperties"];
     if !additional.is_null() && level == SchemaPosition::Root {
-        problems.forbidden(format!("{path}.additionalProperties"), "must not be used at the root");
+        errors.forbidden(format!("{path}.additionalProperties"), "must not be used at the root");
     }
     if additional.is_object() {
-        invariants(additional, SchemaPosition::Field, &format!("{path}.additionalProperties"), problems);
+        invariants(additional, SchemaPosition::Field, &format!("{path}.additionalProperties"), errors);
     }
-    extensions(schema, path, problems);
-    nested::values(schema, path, problems);
-    check_type(schema, level, path, problems);
-    check_object_fields(schema, level, path, problems);
+    extensions(schema, path, errors);
+    nested::values(schema, path, errors);
+    check_type(schema, level, path, errors);
+    check_object_fields(schema, level, path, errors);
 }
 
-fn extensions(schema: &Value, path: &str, problems: &mut FieldErrors) {
+fn extensions(schema: &Value, path: &str, errors: &mut FieldErrors) {
     if !flag(schema, "x-kubernetes-int-or-string") {
         return;
     }
-    for member in ["x-kubernetes-preserve-unknown-fields", "x-kubernetes-embedded-resource"] {
-        if flag(schema, member) {
-            let why = "must be false if x-kubernetes-int-or-string is true";
-            problems.invalid(format!("{path}.{member}"), &true.into(), why);
+    for field in ["x-kubernetes-preserve-unknown-fields", "x-kubernetes-embedded-resource"] {
+        if flag(schema, field) {
+            let detail = "must be false if x-kubernetes-int-or-string is true";
+            errors.invalid(format!("{path}.{field}"), &true.into(), detail);
         }
     }
 }
 
 /// Checks `type`.
-fn check_type(schema: &Value, level: SchemaPosition, path: &str, problems: &mut FieldErrors) {
+fn check_type(schema: &Value, level: SchemaPosition, path: &str, errors: &mut FieldErrors) {
     let (kind, embedded) = (text(schema, "type"), flag(schema, "x-kubernetes-embedded-resource"));
     let preserves = flag(schema, "x-kubernetes-preserve-unknown-fields");
     let at = format!("{path}.type");
     let object = "must be object if x-kubernetes-embedded-resource is true";
     match kind {
-        "" if embedded => problems.required(at.as_str(), object),
+        "" if embedded => errors.required(at.as_str(), object),
         "" if !preserves && !flag(schema, "x-kubernetes-int-or-string") => {
-            problems.required(at.as_str(), level.typeless())
+            errors.required(at.as_str(), level.typeless())
         }
-        _ if embedded && kind != "object" => problems.invalid_text(at.as_str(), kind, object),
+        _ if embedded && kind != "object" => errors.invalid_text(at.as_str(), kind, object),
         _ => {}
     }
     if embedded && !schema["additionalProperties"].is_null() {
-        let why = "must not be used if x-kubernetes-embedded-resource is set";
-        problems.forbidden(format!("{path}.additionalProperties"), why);
+        let detail = "must not be used if x-kubernetes-embedded-resource is set";
+        errors.forbidden(format!("{path}.additionalProperties"), detail);
     }
     if level == SchemaPosition::Root && !kind.is_empty() && kind != "object" {
-        problems.invalid_text(at, kind, "must be object at the root");
+        errors.invalid_text(at, kind, "must be object at the root");
     }
     if embedded && !preserves && members(schema, "properties").next().is_none() {
-        let why =
+        let detail =
             "must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields";
-        problems.required(format!("{path}.properties"), why);
+        errors.required(format!("{path}.properties"), detail);
     }
 }
 
 /// Checks the schemas of `apiVersion`, `kind` and `metadata`, at the root and in embedded resources.
-fn check_object_fields(schema: &Value, level: SchemaPosition, path: &str, problems: &mut FieldErrors) {
+fn check_object_fields(schema: &Value, level: SchemaPosition, path: &str, errors: &mut FieldErrors) {
     if level != SchemaPosition::Root && !flag(schema, "x-kubernetes-embedded-resource") {
         return;
     }
-    for (member, want) in [("kind", "string"), ("apiVersion", "string"), ("metadata", "object")] {
-        let Some(inner) = schema["properties"].get(member) else { continue };
+    for (field, want) in [("kind", "string"), ("apiVersion", "string"), ("metadata", "object")] {
+        let Some(inner) = schema["properties"].get(field) else { continue };
         let kind = text(inner, "type");
         if kind != want {
-            let at = format!("{path}.properties[{member}].type");
-            problems.invalid_text(at, kind, &format!("must be {want}"));
+            let at = format!("{path}.properties[{field}].type");
+            errors.invalid_text(at, kind, &format!("must be {want}"));
         }
     }
     let Some(metadata) = schema["properties"].get("metadata").filter(|_| level == SchemaPosition::Root) else { return };
@@ -125,21 +125,21 @@ fn check_object_fields(schema: &Value, level: SchemaPosition, path: &str, proble
             || name.starts_with("x-kubernetes-")
     };
     if rest.keys().any(structure) {
-        let why = "must not specify anything other than name and generateName, but metadata is implicitly specified";
-        problems.forbidden(format!("{path}.properties[metadata]"), why);
+        let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
+        errors.forbidden(format!("{path}.properties[metadata]"), detail);
     }
 }
 
-fn text<'a>(schema: &'a Value, member: &str) -> &'a str {
-    schema[member].as_str().unwrap_or_default()
+fn text<'a>(schema: &'a Value, field: &str) -> &'a str {
+    schema[field].as_str().unwrap_or_default()
 }
 
-fn flag(schema: &Value, member: &str) -> bool {
-    schema[member].as_bool().unwrap_or(false)
+fn flag(schema: &Value, field: &str) -> bool {
+    schema[field].as_bool().unwrap_or(false)
 }
 
-fn members<'a>(schema: &'a Value, member: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
-    schema[member].as_object().into_iter().flatten().map(|(name, inner)| (name.as_str(), inner))
+fn members<'a>(schema: &'a Value, field: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
+    schema[field].as_object().into_iter().flatten().map(|(name, inner)| (name.as_str(), inner))
 }
 
 #[cfg(test)]

@@ -70,14 +70,14 @@ pub struct Constraints {
 
 /// Parses the schema at `path` of a CRD. Only parse errors are reported; `lint` checks the rest.
 #[must_use]
-pub fn read(source: &Value, path: &str, problems: &mut FieldErrors) -> SchemaNode {
-    parse_node(source, path, problems, 0)
+pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> SchemaNode {
+    parse_node(source, path, errors, 0)
 }
 
-fn parse_node(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -> SchemaNode {
+fn parse_node(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize) -> SchemaNode {
     let mut node = SchemaNode::default();
     if depth > DEPTH_MAX {
-        problems.forbidden(path, &format!("schemas may be nested {DEPTH_MAX} deep"));
+        errors.forbidden(path, &format!("schemas may be nested {DEPTH_MAX} deep"));
         return node;
     }
     let flag = |name: &str| source[name].as_bool().unwrap_or(false);
@@ -89,19 +89,19 @@ fn parse_node(source: &Value, path: &str, problems: &mut FieldErrors, depth: usi
     node.int_or_string = flag("x-kubernetes-int-or-string");
     node.default = source.get("default").filter(|default| !default.is_null()).cloned();
     for (name, inner) in source["properties"].as_object().into_iter().flatten() {
-        let inner = parse_node(inner, &format!("{path}.properties[{name}]"), problems, depth + 1);
+        let inner = parse_node(inner, &format!("{path}.properties[{name}]"), errors, depth + 1);
         node.properties.insert(name.as_str().into(), inner);
     }
     node.additional = match &source["additionalProperties"] {
         Value::Bool(true) => AdditionalProperties::Any,
         inner @ Value::Object(_) => {
             let path = format!("{path}.additionalProperties");
-            AdditionalProperties::Of(Box::new(parse_node(inner, &path, problems, depth + 1)))
+            AdditionalProperties::Of(Box::new(parse_node(inner, &path, errors, depth + 1)))
         }
         _ => AdditionalProperties::None,
     };
     if source["items"].is_object() {
-        let inner = parse_node(&source["items"], &format!("{path}.items"), problems, depth + 1);
+        let inner = parse_node(&source["items"], &format!("{path}.items"), errors, depth + 1);
         node.items = Some(Box::new(inner));
     }
     node.unique = match source["x-kubernetes-list-type"].as_str() {
@@ -109,7 +109,7 @@ fn parse_node(source: &Value, path: &str, problems: &mut FieldErrors, depth: usi
         Some("map") => Unique::Keys(words(&source["x-kubernetes-list-map-keys"])),
         _ => Unique::No,
     };
-    node.limits = limits(source, path, problems, depth);
+    node.limits = limits(source, path, errors, depth);
     node
 }
 
@@ -117,7 +117,7 @@ fn words(value: &Value) -> Vec<Box<str>> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
 }
 
-fn limits(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) -> Constraints {
+fn limits(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize) -> Constraints {
     let bound = |name: &str, exclusive: &str| {
         source[name].as_f64().map(|bound| (bound, source[exclusive].as_bool().unwrap_or(false)))
     };
@@ -125,20 +125,20 @@ fn limits(source: &Value, path: &str, problems: &mut FieldErrors, depth: usize) 
     let pattern = source["pattern"].as_str().filter(|pattern| !pattern.is_empty()).and_then(|pattern| {
         match pattern::compile(pattern) {
             Ok(compiled) => Some((pattern.into(), compiled)),
-            Err(why) => {
-                let why = format!("must be a valid regular expression, but isn't: {why}");
-                problems.invalid_text(format!("{path}.pattern"), pattern, &why);
+            Err(detail) => {
+                let detail = format!("must be a valid regular expression, but isn't: {detail}");
+                errors.invalid_text(format!("{path}.pattern"), pattern, &detail);
                 None
             }
         }
     });
     let mut several = |name: &str| -> Vec<SchemaNode> {
         let list = source[name].as_array().into_iter().flatten().enumerate();
-        list.map(|(at, inner)| parse_node(inner, &format!("{path}.{name}[{at}]"), problems, depth + 1)).collect()
+        list.map(|(at, inner)| parse_node(inner, &format!("{path}.{name}[{at}]"), errors, depth + 1)).collect()
     };
     let (all_of, any_of, one_of) = (several("allOf"), several("anyOf"), several("oneOf"));
     let not = source["not"].is_object();
-    let not = not.then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), problems, depth + 1)));
+    let not = not.then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), errors, depth + 1)));
     Constraints {
         required: words(&source["required"]),
         one_of_values: source["enum"].as_array().cloned().unwrap_or_default(),

@@ -58,10 +58,10 @@ fn object(node: &SchemaNode, value: &mut Value, whole: bool, path: &str, pruned:
             continue;
         }
         let here = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-        let Some(member) = members.get_mut(&name) else { continue };
+        let Some(field) = members.get_mut(&name) else { continue };
         match (node.properties.get(name.as_str()), &node.additional) {
-            (Some(inner), _) => prune_value(inner, member, &here, pruned),
-            (None, AdditionalProperties::Of(inner)) => prune_value(inner, member, &here, pruned),
+            (Some(inner), _) => prune_value(inner, field, &here, pruned),
+            (None, AdditionalProperties::Of(inner)) => prune_value(inner, field, &here, pruned),
             (None, AdditionalProperties::Any) => {}
             (None, AdditionalProperties::None) if node.preserve => {}
             (None, AdditionalProperties::None) => {

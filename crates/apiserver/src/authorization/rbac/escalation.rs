@@ -118,7 +118,7 @@ fn check_rules_held(request: &ResourceRequest, view: &View, new: &Value, rules: 
     if missing.is_empty() {
         return Ok(());
     }
-    let shown: BTreeSet<String> = compact(&missing).iter().map(Rule::shown).collect();
+    let shown: BTreeSet<String> = compact(&missing).iter().map(Rule::describe).collect();
     let shown: Vec<String> = shown.into_iter().collect();
     let groups: Vec<String> = request.user.groups.iter().map(|group| format!("{group:?}")).collect();
     let mut reason = format!(

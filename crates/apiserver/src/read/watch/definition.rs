@@ -54,7 +54,7 @@ fn changes_kind(event: &WatchEvent) -> bool {
         let mut value = object.value();
         (value["spec"].take(), value["status"]["acceptedNames"].take())
     };
-    match (event.act, &event.before) {
+    match (event.event_type, &event.before) {
         (EventType::Added, _) => false,
         (EventType::Modified, Some(before)) => relevant(&event.object) != relevant(before),
         (EventType::Modified | EventType::Deleted, _) => true,

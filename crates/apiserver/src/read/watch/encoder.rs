@@ -5,7 +5,7 @@ use crate::encoding::object::{IncludeObject, ProtobufEncoder, VersionEncoder, pa
 use crate::http::request::json_line;
 use crate::read::watch::encoded_events::EncodedEvents;
 use crate::request::resource::ResourceRequest;
-use api::codec::protobuf::encode::{self, Printer};
+use api::codec::protobuf::encode::{self, Encoder};
 use api::kind::Kind;
 use api::object::Object;
 use api::revision::{Millis, Revision};
@@ -129,7 +129,7 @@ impl EventEncoder {
 
     pub(super) fn error(&self, buffer: &mut Vec<u8>, status: &Status) {
         let value = status.to_value();
-        match Printer::of_kind("v1", "Status").filter(|_| self.protobuf.is_some()) {
+        match Encoder::of_kind("v1", "Status").filter(|_| self.protobuf.is_some()) {
             Some(printer) => {
                 append_protobuf(buffer, "ERROR", printer.object("v1", "Status", value.to_string().as_bytes()))
             }

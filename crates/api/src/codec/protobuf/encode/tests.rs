@@ -1,6 +1,6 @@
 //! Tests of the protobuf encoder: bytes computed by hand from Kubernetes' .proto files, and round trips of random
 //! objects.
-use super::{Printer, event};
+use super::{Encoder, event};
 use crate::codec::protobuf::parse;
 use crate::schema::structure::{Field, Message, Shape, Type, message, messages};
 use proptest::prelude::*;
@@ -23,7 +23,7 @@ fn enveloped(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
 }
 
 fn printed(api_version: &str, kind: &str, value: &Value) -> Vec<u8> {
-    let printer = Printer::of_kind(api_version, kind).expect("a kind");
+    let printer = Encoder::of_kind(api_version, kind).expect("a kind");
     printer.object(api_version, kind, value.to_string().as_bytes()).expect("an object")
 }
 
@@ -67,7 +67,7 @@ fn a_status_a_list_and_an_event_by_hand() {
 
     let items =
         [r#"{"metadata":{"name":"a"}}"#, r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b"},"data":{}}"#];
-    let printer = Printer::of("api.core.v1.ConfigMap").expect("a kind");
+    let printer = Encoder::of("api.core.v1.ConfigMap").expect("a kind");
     let list = printer.list("v1", "ConfigMapList", br#"{"resourceVersion":"7"}"#, items.iter()).expect("a list");
     let raw = [part(1, &part(2, b"7")), part(2, &part(1, &part(1, b"a"))), part(2, &part(1, &part(1, b"b")))].concat();
     assert_eq!(hex(&list), hex(&enveloped("v1", "ConfigMapList", &raw)));
@@ -82,7 +82,7 @@ fn a_status_a_list_and_an_event_by_hand() {
 #[test]
 fn of_any_object_the_metadata_alone() {
     let json = br#"{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":"w","labels":{"a":"b"}},"spec":{"x":[1,{"y":null}]}}"#;
-    let bytes = Printer::metadata().object("meta.k8s.io/v1", "PartialObjectMetadata", json).expect("an object");
+    let bytes = Encoder::metadata().object("meta.k8s.io/v1", "PartialObjectMetadata", json).expect("an object");
     let label = part(11, &[part(1, b"a"), part(2, b"b")].concat());
     let want = enveloped("meta.k8s.io/v1", "PartialObjectMetadata", &part(1, &[part(1, b"w"), label].concat()));
     assert_eq!(hex(&bytes), hex(&want));
@@ -95,12 +95,12 @@ fn what_is_of_the_wrong_type_is_left_out_and_damage_is_told() {
     let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": 3}}});
     let hard = parse(&printed("v1", "ResourceQuota", &quota)).expect("read")["spec"]["hard"].clone();
     assert_eq!(hard, json!({"pods": "3"}), "a quantity may be a number");
-    let printer = Printer::of("api.core.v1.ConfigMap").expect("a kind");
+    let printer = Encoder::of("api.core.v1.ConfigMap").expect("a kind");
     for bad in ["", "[]", "{", "7", "{\"metadata\":{\"name\":\"\u{1}\"}}"] {
         assert_eq!(printer.object("v1", "ConfigMap", bad.as_bytes()).map_err(|status| status.code), Err(500), "{bad}");
     }
-    assert_eq!(Printer::of("nope"), None);
-    assert_eq!(Printer::of_kind("v1", "Nope"), None);
+    assert_eq!(Encoder::of("nope"), None);
+    assert_eq!(Encoder::of_kind("v1", "Nope"), None);
 }
 
 #[test]
@@ -205,9 +205,9 @@ impl RandomValues {
 
 /// Encodes a value as `message` and decodes it again.
 fn round_trip(message: &Message, value: &Value) -> Result<Value, String> {
-    let printer = Printer::of(message.name).expect("known");
-    let bytes = printer.object("v1", "X", value.to_string().as_bytes()).map_err(|why| why.message.clone())?;
-    crate::codec::protobuf::read_as(message.name, &bytes).map_err(|why| why.message.clone())
+    let printer = Encoder::of(message.name).expect("known");
+    let bytes = printer.object("v1", "X", value.to_string().as_bytes()).map_err(|error| error.message.clone())?;
+    crate::codec::protobuf::read_as(message.name, &bytes).map_err(|error| error.message.clone())
 }
 
 proptest! {
@@ -219,7 +219,7 @@ proptest! {
         for message in messages().filter(|message| !is_special(message.name)) {
             chance.budget = 60;
             let value = chance.object(message, 0);
-            let mut read = round_trip(message, &value).unwrap_or_else(|why| panic!("{}: {why}: {value}", message.name));
+            let mut read = round_trip(message, &value).unwrap_or_else(|error| panic!("{}: {error}: {value}", message.name));
             if let Some(members) = read.as_object_mut() {
                 // These belong to the envelope.
                 for name in ["apiVersion", "kind"].into_iter().filter(|name| message.field(name).is_none()) {

@@ -1,27 +1,22 @@
 //! Computes the status of a CustomResourceDefinition from its spec and from the names that other definitions of its
 //! group use (Kubernetes: the naming and establishing controllers).
 use crate::kinds::apiextensions::custom_resource_definition::approval;
+use crate::kinds::conditions::{self, StatusCondition};
+use crate::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Whether the definition's kind is served. An established definition stays established.
 #[must_use]
 pub fn established(definition: &Value) -> bool {
-    holds(definition, "Established")
+    conditions::is_true(definition, "Established")
 }
 
 /// Whether all names in the spec have been accepted.
 #[must_use]
 pub fn accepted(definition: &Value) -> bool {
-    holds(definition, "NamesAccepted") && definition["spec"]["names"] == definition["status"]["acceptedNames"]
-}
-
-fn holds(definition: &Value, kind: &str) -> bool {
-    conditions(definition).any(|condition| condition["type"] == kind && condition["status"] == "True")
-}
-
-fn conditions(definition: &Value) -> impl Iterator<Item = &Value> {
-    definition["status"]["conditions"].as_array().into_iter().flatten()
+    conditions::is_true(definition, "NamesAccepted")
+        && definition["spec"]["names"] == definition["status"]["acceptedNames"]
 }
 
 /// The names that the definitions of one group already use.
@@ -47,7 +42,7 @@ impl AcceptedNames {
 }
 
 /// Updates the accepted names, conditions and stored versions. Names in `taken` are not accepted.
-pub fn update_status(definition: &mut Value, taken: &AcceptedNames, now: &str) {
+pub fn update_status(definition: &mut Value, taken: &AcceptedNames, now: Millis) {
     let (names, conflict) = accept_names(definition, taken);
     let served = established(definition);
     definition["status"]["acceptedNames"] = names;
@@ -73,7 +68,7 @@ pub fn update_status(definition: &mut Value, taken: &AcceptedNames, now: &str) {
 }
 
 /// Sets the condition `Terminating`. The definition is removed after its custom objects.
-pub fn terminate(definition: &mut Value, now: &str) {
+pub fn terminate(definition: &mut Value, now: Millis) {
     let message = "CustomResource deletion is in progress";
     set(definition, "Terminating", true, "InstanceDeletionInProgress", message, now);
 }
@@ -134,22 +129,9 @@ fn accept_names(definition: &Value, taken: &AcceptedNames) -> (Value, Option<(&'
     (names.into(), conflict)
 }
 
-/// Sets a condition. The transition time changes only if the status changes.
-fn set(definition: &mut Value, kind: &str, holds: bool, reason: &str, message: &str, now: &str) {
+fn set(definition: &mut Value, kind: &str, holds: bool, reason: &str, message: &str, now: Millis) {
     let status = if holds { "True" } else { "False" };
-    let known = conditions(definition).find(|known| known["type"] == kind && known["status"] == status);
-    let since = known.map_or_else(|| now.into(), |known| known["lastTransitionTime"].clone());
-    let condition =
-        json!({"type": kind, "status": status, "lastTransitionTime": since, "reason": reason, "message": message});
-    let status = &mut definition["status"];
-    if !status["conditions"].is_array() {
-        status["conditions"] = json!([]);
-    }
-    let Some(list) = status["conditions"].as_array_mut() else { return };
-    match list.iter_mut().find(|known| known["type"] == kind) {
-        Some(known) => *known = condition,
-        None => list.push(condition),
-    }
+    conditions::put(definition, StatusCondition { kind, status, reason, message }, now, false);
 }
 
 /// Adds the storage version to `status.storedVersions`.
@@ -179,7 +161,7 @@ mod tests {
     }
 
     fn said(definition: &Value, kind: &str) -> String {
-        let found = conditions(definition).find(|known| known["type"] == kind).cloned().unwrap_or_default();
+        let found = conditions::find(definition, kind).cloned().unwrap_or_default();
         let text = |member: &str| found[member].as_str().unwrap_or_default().to_owned();
         format!("{} {} {}", text("status"), text("reason"), text("message"))
     }
@@ -187,7 +169,7 @@ mod tests {
     #[test]
     fn names_are_given_once_and_again_when_they_are_free() {
         let (mut first, mut none) = (boats("boats", "Boat", &["bt"]), AcceptedNames::default());
-        update_status(&mut first, &none, "t1");
+        update_status(&mut first, &none, Millis(1_000));
         assert!(established(&first) && accepted(&first));
         assert_eq!(first["status"]["acceptedNames"], first["spec"]["names"]);
         for (mut other, reason) in [
@@ -198,20 +180,20 @@ mod tests {
         ] {
             let mut taken = AcceptedNames::default();
             taken.add(&other, &first);
-            update_status(&mut other, &taken, "t2");
+            update_status(&mut other, &taken, Millis(2_000));
             // Only the last of several conflicts is reported.
             let messages = said(&other, "NamesAccepted");
             assert!(messages == reason, "{messages} {reason}");
             assert_eq!(said(&other, "Established"), "False NotAccepted not all names are accepted");
-            update_status(&mut other, &none, "t3");
+            update_status(&mut other, &none, Millis(3_000));
             assert!(established(&other) && accepted(&other), "{other}");
         }
         // A later name conflict does not stop an established kind from being served.
         let mut second = boats("ships", "Ship", &[]);
-        update_status(&mut second, &none, "t1");
+        update_status(&mut second, &none, Millis(1_000));
         second["spec"]["names"]["shortNames"] = json!(["bt"]);
         none.add(&second, &first);
-        update_status(&mut second, &none, "t2");
+        update_status(&mut second, &none, Millis(2_000));
         assert!(established(&second) && !accepted(&second));
         assert_eq!(second["status"]["acceptedNames"]["shortNames"], json!([]));
     }
@@ -219,12 +201,13 @@ mod tests {
     #[test]
     fn stored_versions_are_added_and_times_are_kept() {
         let mut one = boats("boats", "Boat", &[]);
-        update_status(&mut one, &AcceptedNames::default(), "t1");
+        update_status(&mut one, &AcceptedNames::default(), Millis(1_000));
         one["spec"]["versions"] = json!([{"name": "v1", "served": true}, {"name": "v2", "storage": true}]);
-        update_status(&mut one, &AcceptedNames::default(), "t2");
+        update_status(&mut one, &AcceptedNames::default(), Millis(2_000));
         assert_eq!(one["status"]["storedVersions"], json!(["v1", "v2"]));
-        assert!(conditions(&one).all(|known| known["lastTransitionTime"] == "t1"));
-        terminate(&mut one, "t3");
+        let conditions = one["status"]["conditions"].as_array().expect("conditions");
+        assert!(conditions.iter().all(|known| known["lastTransitionTime"] == "1970-01-01T00:00:01Z"));
+        terminate(&mut one, Millis(3_000));
         assert_eq!(said(&one, "Terminating"), "True InstanceDeletionInProgress CustomResource deletion is in progress");
     }
 }

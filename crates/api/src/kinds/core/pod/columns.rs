@@ -1,6 +1,7 @@
 //! The table columns of pods. Readiness, status and restarts follow Kubernetes' `printPod`.
 use crate::format::age;
 use crate::kinds::conditions;
+use crate::kinds::core::pod::conditions::{INITIALIZED, POD_READY, POD_SCHEDULED};
 use crate::revision::Millis;
 use crate::table::cells;
 use crate::table::column::Column;
@@ -57,7 +58,7 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
     let total = cells::list(&spec["containers"]).len()
         + cells::list(&spec["initContainers"]).iter().filter(|init| init["restartPolicy"] == "Always").count();
     let mut reason = text(&state["reason"]).unwrap_or_else(|| text(&state["phase"]).unwrap_or_default());
-    let gated = |condition: &Value| condition["type"] == "PodScheduled" && condition["reason"] == "SchedulingGated";
+    let gated = |condition: &Value| condition["type"] == POD_SCHEDULED && condition["reason"] == "SchedulingGated";
     if cells::list(&state["conditions"]).iter().any(gated) {
         reason = "SchedulingGated".into();
     }
@@ -88,7 +89,7 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
         break;
     }
     count.ready = sidecars.ready;
-    if !initializing || conditions::is_true(pod, "Initialized") {
+    if !initializing || conditions::is_true(pod, INITIALIZED) {
         count = sidecars;
         let mut running = false;
         for status in cells::list(&state["containerStatuses"]).iter().rev() {
@@ -102,7 +103,7 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
             }
         }
         if reason == "Completed" && running {
-            reason = if conditions::is_true(pod, "Ready") { "Running".into() } else { "NotReady".into() };
+            reason = if conditions::is_true(pod, POD_READY) { "Running".into() } else { "NotReady".into() };
         }
     }
     if !pod["metadata"]["deletionTimestamp"].is_null() {

@@ -34,13 +34,6 @@ pub fn initial_status(spec: &Value) -> Value {
     json!({"phase": "Pending", "qosClass": qos_class(spec)})
 }
 
-/// Sets `observedGeneration` of a condition to the pod's generation (KEP-5067).
-pub fn observe_generation(pod: &Value, condition: &mut Value) {
-    if let Some(generation) = pod["metadata"]["generation"].as_u64() {
-        condition["observedGeneration"] = generation.into();
-    }
-}
-
 /// Parses a quantity. Zero counts as absent.
 fn parse_nonzero(value: &Value) -> Option<Quantity> {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -1,16 +1,26 @@
 //! The usage of a pod under a ResourceQuota (Kubernetes: `pkg/quota/v1/evaluator/core/pods.go`).
 use crate::kinds::core::pod::resources;
 use crate::kinds::core::pod::resources::{amounts, container_limits, container_requests};
+use crate::kinds::strategy::UsageEvaluator;
 use crate::quantity::{Amounts, Quantity};
-use serde_json::Value;
+use crate::quota::scope::Scope;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) const EVALUATOR: UsageEvaluator = UsageEvaluator {
+    tracks: |name| name == "pods",
+    usage,
+    matches_scope: Some(matches_scope),
+    missing_resources,
+    from_facet: Some(|facet| json!({"status": {"phase": facet.field("status.phase")}})),
+};
 
 /// If a quota limits one of these resources, every container must specify it.
 const REQUIRED_RESOURCES: [&str; 6] =
     ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
 
 /// A finished pod uses nothing.
-pub(crate) fn usage(value: &Value, total: &mut Amounts) {
+fn usage(value: &Value, total: &mut Amounts) {
     if matches!(value["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
         return;
     }
@@ -39,7 +49,7 @@ pub(crate) fn usage(value: &Value, total: &mut Amounts) {
 
 /// Lists the required resources that containers omit: `limits.cpu for: a,b; memory for: a`. The text is empty if none
 /// is omitted or if the pod has pod-level resources.
-pub(crate) fn missing_resources(hard: &Amounts, pod: &Value) -> String {
+fn missing_resources(hard: &Amounts, pod: &Value) -> String {
     if resources::has_pod_level(&pod["spec"]) {
         return String::new();
     }
@@ -63,4 +73,41 @@ pub(crate) fn missing_resources(hard: &Amounts, pod: &Value) -> String {
         .into_iter()
         .map(|(name, containers)| format!("{name} for: {}", containers.into_iter().collect::<Vec<_>>().join(",")));
     messages.collect::<Vec<_>>().join("; ")
+}
+
+fn matches_scope(scope: &Scope, pod: &Value) -> bool {
+    let spec = &pod["spec"];
+    let terminating = spec["activeDeadlineSeconds"].as_i64().is_some_and(|seconds| seconds >= 0);
+    let best_effort = pod["status"]["qosClass"] == "BestEffort";
+    match scope.name.as_str() {
+        "Terminating" => terminating,
+        "NotTerminating" => !terminating,
+        "BestEffort" => best_effort,
+        "NotBestEffort" => !best_effort,
+        "CrossNamespacePodAffinity" => has_cross_namespace_affinity(&spec["affinity"]),
+        "PriorityClass" => {
+            let class = spec["priorityClassName"].as_str().unwrap_or_default();
+            let listed = scope.values.iter().any(|value| value == class);
+            match scope.operator.as_str() {
+                "In" => !class.is_empty() && listed,
+                "NotIn" => !listed,
+                "Exists" => !class.is_empty(),
+                "DoesNotExist" => class.is_empty(),
+                _ => false,
+            }
+        }
+        _ => false,
+    }
+}
+
+/// Whether a pod affinity or anti-affinity term selects other namespaces.
+fn has_cross_namespace_affinity(affinity: &Value) -> bool {
+    let looks = |term: &Value| {
+        term["namespaces"].as_array().is_some_and(|list| !list.is_empty()) || !term["namespaceSelector"].is_null()
+    };
+    ["podAffinity", "podAntiAffinity"].iter().any(|side| {
+        let terms = |way: &str| affinity[side][way].as_array().into_iter().flatten();
+        terms("requiredDuringSchedulingIgnoredDuringExecution").any(looks)
+            || terms("preferredDuringSchedulingIgnoredDuringExecution").any(|one| looks(&one["podAffinityTerm"]))
+    })
 }

@@ -4,21 +4,21 @@ use crate::schema::structural::node::SchemaNode;
 use crate::schema::structural::prune;
 use crate::validation::errors::FieldErrors;
 
-pub(super) fn check(node: &SchemaNode, path: &str, problems: &mut FieldErrors) {
+pub(super) fn check(node: &SchemaNode, path: &str, errors: &mut FieldErrors) {
     if let Some(default) = &node.default {
         let at = format!("{path}.default");
         let (mut pruned, mut unknown) = (default.clone(), Vec::new());
         prune::nested(node, &mut pruned, &mut unknown);
         if pruned != *default {
-            problems.invalid(at.as_str(), default, "must not have unknown fields");
+            errors.invalid(at.as_str(), default, "must not have unknown fields");
         }
-        check::at_path(node, default, &at, problems);
+        check::at_path(node, default, &at, errors);
     }
     if let Some(inner) = &node.items {
-        check(inner, &format!("{path}.items"), problems);
+        check(inner, &format!("{path}.items"), errors);
     }
     // Like Kubernetes, do not descend into additionalProperties.
     for (name, inner) in &node.properties {
-        check(inner, &format!("{path}.properties[{name}]"), problems);
+        check(inner, &format!("{path}.properties[{name}]"), errors);
     }
 }

@@ -38,58 +38,58 @@ const STRUCTURE: [(&str, &str); 11] = [
 const UNDEFINED: [&str; 2] = ["x-kubernetes-list-type", "x-kubernetes-map-type"];
 
 /// Checks the value constraints of a structural schema.
-pub(super) fn values(schema: &Value, path: &str, problems: &mut FieldErrors) {
+pub(super) fn values(schema: &Value, path: &str, errors: &mut FieldErrors) {
     // An int-or-string may repeat its types in these two forms.
     let pair = is_int_or_string(&schema["anyOf"]);
     let first = is_int_or_string(&schema["allOf"][0]["anyOf"]);
-    check_subschemas(schema, path, pair, first, problems);
+    check_subschemas(schema, path, pair, first, errors);
 }
 
 fn is_int_or_string(any_of: &Value) -> bool {
     *any_of == json!([{"type": "integer"}, {"type": "string"}])
 }
 
-fn check_subschemas(schema: &Value, path: &str, pair: bool, first: bool, problems: &mut FieldErrors) {
-    for member in ["anyOf", "allOf", "oneOf"] {
-        if member == "anyOf" && pair {
+fn check_subschemas(schema: &Value, path: &str, pair: bool, first: bool, errors: &mut FieldErrors) {
+    for field in ["anyOf", "allOf", "oneOf"] {
+        if field == "anyOf" && pair {
             continue;
         }
-        for (at, inner) in schema[member].as_array().into_iter().flatten().enumerate() {
-            let skip = member == "allOf" && at == 0 && first;
-            nested(inner, &format!("{path}.{member}[{at}]"), skip, problems);
+        for (at, inner) in schema[field].as_array().into_iter().flatten().enumerate() {
+            let skip = field == "allOf" && at == 0 && first;
+            nested(inner, &format!("{path}.{field}[{at}]"), skip, errors);
         }
     }
     if schema["not"].is_object() {
-        nested(&schema["not"], &format!("{path}.not"), false, problems);
+        nested(&schema["not"], &format!("{path}.not"), false, errors);
     }
     if let Some(text) = schema["pattern"].as_str().filter(|text| !text.is_empty())
-        && let Err(why) = pattern::compile(text)
+        && let Err(detail) = pattern::compile(text)
     {
-        let why = format!("must be a valid regular expression, but isn't: {why}");
-        problems.invalid_text(format!("{path}.pattern"), text, &why);
+        let detail = format!("must be a valid regular expression, but isn't: {detail}");
+        errors.invalid_text(format!("{path}.pattern"), text, &detail);
     }
 }
 
-fn nested(schema: &Value, path: &str, pair: bool, problems: &mut FieldErrors) {
-    check_subschemas(schema, path, pair, false, problems);
+fn nested(schema: &Value, path: &str, pair: bool, errors: &mut FieldErrors) {
+    check_subschemas(schema, path, pair, false, errors);
     if schema["items"].is_object() {
-        nested(&schema["items"], &format!("{path}.items"), false, problems);
+        nested(&schema["items"], &format!("{path}.items"), false, errors);
     }
     for (name, inner) in schema["properties"].as_object().into_iter().flatten() {
-        nested(inner, &format!("{path}.properties[{name}]"), false, problems);
+        nested(inner, &format!("{path}.properties[{name}]"), false, errors);
     }
-    for (member, why) in STRUCTURE {
-        if is_set(&schema[member]) {
-            problems.forbidden(format!("{path}.{member}"), why);
+    for (field, detail) in STRUCTURE {
+        if is_set(&schema[field]) {
+            errors.forbidden(format!("{path}.{field}"), detail);
         }
     }
-    for member in UNDEFINED {
-        if is_set(&schema[member]) {
-            problems.forbidden(format!("{path}.{member}"), "must be undefined to be structural");
+    for field in UNDEFINED {
+        if is_set(&schema[field]) {
+            errors.forbidden(format!("{path}.{field}"), "must be undefined to be structural");
         }
     }
     if !schema["properties"]["metadata"].is_null() {
-        problems.forbidden(format!("{path}.properties[metadata]"), "must not be specified in a nested context");
+        errors.forbidden(format!("{path}.properties[metadata]"), "must not be specified in a nested context");
     }
 }
 

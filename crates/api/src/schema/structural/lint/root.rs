@@ -28,30 +28,30 @@ const ALLOWED: [(&str, &str); 22] = [
     ("x-kubernetes-validations", "XValidations"),
 ];
 
-pub(super) fn check(schema: &Value, status: bool, path: &str, problems: &mut FieldErrors) {
+pub(super) fn check(schema: &Value, status: bool, path: &str, errors: &mut FieldErrors) {
     if status {
-        with_status(schema, path, problems);
+        with_status(schema, path, errors);
     }
     if schema["nullable"] == true {
-        problems.forbidden(format!("{path}.nullable"), "nullable cannot be true at the root");
+        errors.forbidden(format!("{path}.nullable"), "nullable cannot be true at the root");
     }
 }
 
-fn with_status(schema: &Value, path: &str, problems: &mut FieldErrors) {
+fn with_status(schema: &Value, path: &str, errors: &mut FieldErrors) {
     let kind = schema["type"].as_str().unwrap_or_default();
     if !kind.is_empty() && kind != "object" {
-        let why =
+        let detail =
             "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";
-        problems.invalid_text(format!("{path}.type"), kind, why);
+        errors.invalid_text(format!("{path}.type"), kind, detail);
     }
     let said = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
     let foreign = |name: &String| ALLOWED.iter().all(|(known, _)| known != name);
     if schema.as_object().into_iter().flatten().any(|(name, value)| said(value) && foreign(name)) {
         let known: Vec<&str> = ALLOWED.iter().map(|(_, name)| *name).collect();
-        let why = format!(
+        let detail = format!(
             "only [{}] fields are allowed at the root of the schema if the status subresource is enabled",
             known.join(" ")
         );
-        problems.invalid(path, schema, &why);
+        errors.invalid(path, schema, &detail);
     }
 }

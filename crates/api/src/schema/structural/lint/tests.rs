@@ -3,10 +3,10 @@ use super::lint;
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
-fn told(schema: &Value, status: bool) -> Vec<String> {
-    let mut problems = FieldErrors::default();
-    lint(schema, status, "s", &mut problems);
-    problems.causes.into_iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
+fn messages(schema: &Value, status: bool) -> Vec<String> {
+    let mut errors = FieldErrors::default();
+    lint(schema, status, "s", &mut errors);
+    errors.causes.into_iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
 }
 
 /// Builds a schema with the single property `a`.
@@ -103,7 +103,7 @@ fn every_rule_of_a_property() {
         ),
     ] {
         let want: Vec<String> = if want.is_empty() { Vec::new() } else { vec![format!("{at}{want}")] };
-        let got = told(&with(&schema), false);
+        let got = messages(&with(&schema), false);
         assert_eq!(got, want, "{schema}");
     }
 }
@@ -148,17 +148,17 @@ fn every_rule_of_the_root() {
             &["s.properties[kind].default: Forbidden: must not be set in top-level kind"],
         ),
     ] {
-        assert_eq!(told(&schema, status), want, "{schema}");
+        assert_eq!(messages(&schema, status), want, "{schema}");
     }
     // As in Kubernetes, completeness is checked only for subschemas of the root.
     let limits = json!([{"required": ["b"]}, {"properties": {"c": {"minimum": 1}}}]);
     assert_eq!(
-        told(&json!({"type": "object", "oneOf": limits}), false),
+        messages(&json!({"type": "object", "oneOf": limits}), false),
         ["s.properties[c]: Required value: because it is defined in s.oneOf[1].properties[c]"]
     );
-    let above = told(&json!({"type": "object", "anyOf": [{"required": ["a"]}]}), true);
+    let above = messages(&json!({"type": "object", "anyOf": [{"required": ["a"]}]}), true);
     assert!(above[0].contains("only [Description Type Format"), "{above:?}");
-    let bad = told(&with(&json!({"type": "string", "pattern": "("})), false);
+    let bad = messages(&with(&json!({"type": "string", "pattern": "("})), false);
     assert!(bad[0].contains("must be a valid regular expression, but isn't: error parsing regexp: "), "{bad:?}");
     assert_eq!(bad.len(), 1);
 }

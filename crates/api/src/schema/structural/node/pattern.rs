@@ -8,9 +8,9 @@ const PATTERN_BYTES_MAX: usize = 1 << 20;
 /// # Errors
 /// If the pattern is invalid or too large.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
-    RegexBuilder::new(&translate_re2(pattern)).size_limit(PATTERN_BYTES_MAX).build().map_err(|why| {
-        let why = why.to_string();
-        let last = why.lines().last().unwrap_or_default();
+    RegexBuilder::new(&translate_re2(pattern)).size_limit(PATTERN_BYTES_MAX).build().map_err(|error| {
+        let error = error.to_string();
+        let last = error.lines().last().unwrap_or_default();
         format!("error parsing regexp: {}: `{pattern}`", last.trim_start_matches("error: "))
     })
 }

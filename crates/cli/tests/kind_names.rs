@@ -1,0 +1,451 @@
+//! The rules of a built-in kind belong in `api/src/kinds/` and in the kind's controller. This test finds all other
+//! production code that compares something with a kind's name, plural or storage resource.
+//!
+//! It reads tokens, not types: it does not follow a name into a function. A call counts as a comparison if all
+//! functions of that name return `bool`, or if it is listed in `COMPARING`.
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+const PLUGIN: &str = "an admission plug-in selects the requests that it applies to, as in Kubernetes";
+const WATCHES: &str = "the controller watches these kinds and maps their changes to its keys";
+const WORKLOAD: &str = "the controller watches these kinds and manages its pods";
+
+/// A file below `crates/`, the kinds that it may compare with, and the reason.
+#[rustfmt::skip]
+const EXCEPTIONS: &[(&str, &str, &str)] = &[
+    ("api/src/admission/default_ingress_class.rs", "Ingress", PLUGIN),
+    ("api/src/admission/default_storage_class.rs", "PersistentVolumeClaim", PLUGIN),
+    ("api/src/admission/default_toleration_seconds.rs", "Pod", PLUGIN),
+    ("api/src/admission/limit_ranger.rs", "PersistentVolumeClaim Pod", PLUGIN),
+    ("api/src/admission/persistent_volume_claim_resize.rs", "PersistentVolumeClaim", PLUGIN),
+    ("api/src/admission/pod_security.rs", "Namespace Pod", PLUGIN),
+    ("api/src/admission/pod_topology_labels.rs", "Pod", PLUGIN),
+    ("api/src/admission/priority.rs", "Pod PriorityClass", PLUGIN),
+    ("api/src/admission/runtime_class.rs", "Pod", PLUGIN),
+    ("api/src/admission/service_account.rs", "Pod", PLUGIN),
+    ("api/src/admission/storage_object_in_use_protection.rs", "PersistentVolume PersistentVolumeClaim", PLUGIN),
+    ("api/src/admission/taint_nodes_by_condition.rs", "Node", PLUGIN),
+    ("api/src/audit.rs", "Pod", "exec, attach and port-forward are audited regardless of the policy"),
+    ("api/src/flow_control.rs", "FlowSchema", "a keyword in data/flow.txt"),
+    ("api/src/flow_control/flow_schema.rs", "ServiceAccount", "the type of a subject, not of an object"),
+    ("api/src/rbac/bootstrap_policy.rs", "ClusterRole ClusterRoleBinding Event Role RoleBinding ServiceAccount",
+        "parses data/access.txt and aggregates its roles"),
+    ("api/src/unimplemented.rs", "Pod", "the warnings for pods also apply to the pod templates of other kinds"),
+    ("api/src/validation/metadata.rs", "Event", "no object of any kind may have an Event as its owner"),
+    ("api/src/validation/resources.rs",
+        "ConfigMap PersistentVolumeClaim Pod ReplicationController ResourceQuota Secret Service",
+        "names in a ResourceList whose quantities must be integers"),
+    ("apiserver/src/admission/certificates.rs", "CertificateSigningRequest", PLUGIN),
+    ("apiserver/src/admission/namespace_lifecycle.rs", "Namespace", PLUGIN),
+    ("apiserver/src/admission/node_restriction.rs",
+        "CSINode CertificateSigningRequest Lease Node PersistentVolumeClaim Pod ResourceSlice",
+        "all limits on a node's writes are one security policy"),
+    ("apiserver/src/admission/node_restriction/pods.rs", "ConfigMap Node PersistentVolumeClaim Secret",
+        "checks the owner of a mirror pod, and names its forbidden references"),
+    ("apiserver/src/authentication/token_request.rs", "Node Pod Secret", "the objects that a token can be bound to"),
+    ("apiserver/src/authentication/token_secret.rs", "Secret", "needs the signing key, which strategies do not have"),
+    ("apiserver/src/authorization/attributes.rs", "Namespace",
+        "a request for a namespace is authorized within that namespace"),
+    ("apiserver/src/authorization/history.rs", "Secret", "the access policy for history hides old Secret values"),
+    ("apiserver/src/authorization/node.rs",
+        "CSINode ClusterRole ConfigMap Lease Node PersistentVolume PersistentVolumeClaim Pod ResourceClaim \
+        ResourceSlice Secret ServiceAccount VolumeAttachment",
+        "all permissions of a node are one security policy"),
+    ("apiserver/src/authorization/rbac/authorizer.rs",
+        "ClusterRole ClusterRoleBinding Role RoleBinding ServiceAccount",
+        "RBAC is configured by roles, bindings and their subjects"),
+    ("apiserver/src/authorization/rbac/escalation.rs", "ClusterRole ClusterRoleBinding Role RoleBinding",
+        "needs the user's effective rules, which strategies do not have"),
+    ("apiserver/src/filters/priority_and_fairness.rs", "FlowSchema PriorityLevelConfiguration",
+        "lists the resources that its cache depends on"),
+    ("apiserver/src/handlers/binding.rs", "Node", "checks the target of a Binding"),
+    ("apiserver/src/handlers/dispatch.rs", "Binding ComponentStatus",
+        "routes kinds that are not stored to their handlers"),
+    ("apiserver/src/handlers/reviews.rs",
+        "LocalSubjectAccessReview SelfSubjectAccessReview SelfSubjectReview SelfSubjectRulesReview \
+        SubjectAccessReview TokenReview",
+        "reviews are not stored; they call the authenticators and authorizers"),
+    ("apiserver/src/handlers/reviews/access.rs", "LocalSubjectAccessReview SelfSubjectAccessReview",
+        "the handler of these reviews"),
+    ("apiserver/src/read/list.rs", "Pod", "uses the store's index of pods by node"),
+    ("apiserver/src/request/info.rs", "Namespace", "`namespaces` is part of the URL syntax"),
+    ("apiserver/src/streams.rs", "Node Pod Service", "routes the subresources that open a connection"),
+    ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
+    ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
+    ("cli/src/commands/up/members.rs", "Node", "`nodes` is the name of a directory"),
+    ("control/src/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",
+        "lists the resources that the signer depends on"),
+    ("control/src/nodes/report.rs", "Event Node Pod", "limits the objects that a node may write over its session"),
+    ("control/src/nodes/updates.rs",
+        "ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod Secret Service",
+        "selects the objects that a node receives"),
+    ("controllers/src/bootstrap.rs", "Namespace PriorityClass", WATCHES),
+    ("controllers/src/certificate_cleaner.rs", "CertificateSigningRequest", WATCHES),
+    ("controllers/src/cluster_dns.rs", "EndpointSlice IPAddress Namespace Node Service", WATCHES),
+    ("controllers/src/cluster_role_aggregation.rs", "ClusterRole", WATCHES),
+    ("controllers/src/cron_job.rs", "Job", "watches and creates Jobs"),
+    ("controllers/src/daemon_set.rs", "ControllerRevision Node Pod ResourceQuota", WORKLOAD),
+    ("controllers/src/deployment.rs", "Pod ReplicaSet", WATCHES),
+    ("controllers/src/disruption.rs", "Pod PodDisruptionBudget", WATCHES),
+    ("controllers/src/disruption/scale.rs", "Deployment ReplicaSet ReplicationController StatefulSet",
+        "finds the workload whose replicas a disruption budget refers to"),
+    ("controllers/src/endpoint_slice.rs", "Pod Service", WATCHES),
+    ("controllers/src/endpoint_slice_mirroring.rs", "EndpointSlice Endpoints Service", WATCHES),
+    ("controllers/src/endpoints.rs", "EndpointSlice Service", WATCHES),
+    ("controllers/src/flow_schema.rs", "PriorityLevelConfiguration", WATCHES),
+    ("controllers/src/framework/retry_rejected.rs", "LimitRange Namespace PriorityClass RuntimeClass ServiceAccount",
+        "watches the objects that can make admission accept a rejected pod"),
+    ("controllers/src/job.rs", "Pod", WORKLOAD),
+    ("controllers/src/namespace.rs", "Pod", "deletes a namespace's pods before its other objects"),
+    ("controllers/src/node_ipam.rs", "Node", WATCHES),
+    ("controllers/src/node_lease.rs", "Lease Namespace Node", WATCHES),
+    ("controllers/src/node_lifecycle.rs", "Node Pod", WATCHES),
+    ("controllers/src/pod_gc.rs", "Node Pod", WATCHES),
+    ("controllers/src/replica_set.rs", "Pod ResourceQuota", WORKLOAD),
+    ("controllers/src/service_account.rs", "ConfigMap Namespace", WATCHES),
+    ("controllers/src/service_account_token_secret.rs", "Secret ServiceAccount", WATCHES),
+    ("controllers/src/stateful_set.rs", "ControllerRevision PersistentVolumeClaim Pod", WORKLOAD),
+    ("controllers/src/stateful_set/claims.rs", "Pod", "checks whether a pod owns a claim"),
+    ("controllers/src/storage_protection.rs", "PersistentVolume PersistentVolumeClaim Pod",
+        "the controller for the finalizers of claims and volumes; it watches pods"),
+    ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
+    ("node/src/agent/sync_loop.rs", "ConfigMap EndpointSlice Node Pod Secret Service",
+        "dispatches the objects that the node receives"),
+    ("node/src/dns/resident.rs", "Pod", "`pods` is the name of an nftables chain"),
+    ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a ConfigMap"),
+    ("node/src/pod/volume_files.rs", "Secret", "the values of a Secret are base64, unlike those of a ConfigMap"),
+    ("scheduler/src/cluster.rs", "Node Pod", "caches nodes and pods; `pods` is also an allocatable resource"),
+    ("scheduler/src/lib.rs", "Node PersistentVolumeClaim Pod", "selects the changes that can make a pod schedulable"),
+    ("scheduler/src/plugins/node_resources.rs", "Pod", "`pods` is an allocatable resource of a node"),
+];
+
+/// Macros and functions that compare their arguments: those of the standard library, then Rutter's own.
+const COMPARING: &str = "matches assert_eq assert_ne eq ne cmp eq_ignore_ascii_case contains starts_with ends_with \
+    strip_prefix strip_suffix is is_for controller_key";
+
+#[test]
+fn only_a_kinds_own_files_compare_with_its_name() {
+    let errors = check(&production_sources(), EXCEPTIONS);
+    assert!(
+        errors.is_empty(),
+        "\n{}\nMove the rule into the kind's `Strategy`, or update EXCEPTIONS.",
+        errors.join("\n")
+    );
+}
+
+#[test]
+fn every_form_of_comparison_is_found() {
+    for code in [
+        r#"if resource == "pods" {}"#,
+        r#"if "Pod" != object["kind"] {}"#,
+        r#"let same = kind == Some(&"Pod".into());"#,
+        r#"let same = (group, plural) == ("", "pods");"#,
+        r#"match resource { "pods" => 1, _ => 0 }"#,
+        r#"match resource { "pods" if ready => 1, _ => 0 }"#,
+        r#"match (group, kind) { ("", "Pod" | "Other") => 1, _ => 0 }"#,
+        r#"match request { Request { resource: "pods", .. } => 1, _ => 0 }"#,
+        r#"if let Some("pods") = resource {}"#,
+        r#"matches!(resource, "other" | "pods")"#,
+        r#"resource.starts_with("pods")"#,
+        r#"fn targets(resource: &str) -> bool { true } fn f() { request.targets("pods"); }"#,
+        r#"const TABLE: [(&str, u8); 1] = [("pods", 1)];"#,
+        r#"let table = vec![Row { kind: "Pod" }];"#,
+        r#"if ["pods", "other"].contains(&resource) {}"#,
+        r#"const OWN: &str = "pods"; fn f() { resource == OWN }"#,
+        r#"let wanted = "pods"; resource == wanted"#,
+        r#"resource == crate::other::RESOURCE"#,
+        r#"use crate::other::RESOURCE; match resource { RESOURCE => 1, _ => 0 }"#,
+        r#"use crate::other::RESOURCE as RENAMED; resource == RENAMED"#,
+        r#"const ALIAS: &str = other::RESOURCE; resource == ALIAS"#,
+        r#"resource == other::STRATEGY.resource"#,
+        r##"let quote = '"'; resource == r#"pods"#"##,
+        r#"#[cfg(test)] mod tests; fn f() { resource == "pods" }"#,
+    ] {
+        assert_eq!(check_one("node/src/a.rs", code, &[]), ["node/src/a.rs:1 compares with Pod"], "{code}");
+    }
+}
+
+#[test]
+fn naming_a_resource_is_no_comparison() {
+    for code in [
+        r#"view.get("pods", namespace, name) == None"#,
+        r#"view.list(other::RESOURCE, None)"#,
+        r#"status["capacity"]["pods"] == 110"#,
+        r#"json!({"kind": "Pod", "resources": ["pods"]})"#,
+        r#"match number { 1 => "pods", _ => "" }"#,
+        r#"const RESOURCE: &str = "boats"; fn f() { resource == RESOURCE }"#,
+        r#"// resource == "pods""#,
+        r#"#[cfg(test)] mod tests { fn f() { resource == "pods" } }"#,
+    ] {
+        assert_eq!(check_one("node/src/a.rs", code, &[]), [""; 0], "{code}");
+    }
+}
+
+#[test]
+fn only_own_files_and_current_exceptions_are_allowed() {
+    let code = r#"resource == "cronjobs.batch""#;
+    for own in ["api/src/kinds/batch/cron_job.rs", "controllers/src/cron_job.rs", "controllers/src/cron_job/a.rs"] {
+        assert_eq!(check_one(own, code, &[]), [""; 0]);
+    }
+    let file = "controllers/src/job.rs";
+    assert_eq!(check_one(file, code, &[(file, "CronJob", "a reason")]), [""; 0]);
+    let expected = [format!("{file}:1 compares with CronJob"), format!("{file} no longer compares with Pod")];
+    assert_eq!(check_one(file, code, &[(file, "Pod", "a reason")]), expected);
+}
+
+fn check_one(path: &str, code: &str, exceptions: &[(&str, &str, &str)]) -> Vec<String> {
+    let other = r#"const RESOURCE: &str = "pods"; const STRATEGY: Strategy = Strategy { resource: RESOURCE, a: 1 };"#;
+    check(&[Source::parse(path, code), Source::parse("node/src/other.rs", other)], exceptions)
+}
+
+/// Returns a message for each comparison without an exception, and for each unused exception.
+fn check(sources: &[Source], exceptions: &[(&str, &str, &str)]) -> Vec<String> {
+    let allowed = exceptions.iter().flat_map(|(file, kinds, _)| kinds.split(' ').map(move |kind| (*file, kind)));
+    let allowed: BTreeSet<(&str, &str)> = allowed.collect();
+    let functions: BTreeSet<(&str, bool)> = sources.iter().flat_map(Source::functions).collect();
+    let predicates = functions.iter().map(|(name, _)| *name).filter(|name| !functions.contains(&(name, false)));
+    let comparing: BTreeSet<&str> = COMPARING.split(' ').chain(predicates).collect();
+    let (kinds, mut unused, mut errors) = (kinds_by_literal(), allowed.clone(), Vec::new());
+    for source in sources.iter().filter(|source| !source.path.starts_with("api/src/kinds")) {
+        let path = source.path.as_str();
+        for at in 0..source.tokens.len() {
+            let Some(kind) = source.literal(at, sources).and_then(|literal| kinds.get(literal)) else { continue };
+            if source.is_compared(at, &comparing) && !is_controller_of(path, kind) {
+                unused.remove(&(path, kind));
+                if !allowed.contains(&(path, kind)) {
+                    errors.push(format!("{path}:{} compares with {kind}", source.tokens[at].line));
+                }
+            }
+        }
+    }
+    errors.extend(unused.iter().map(|(path, kind)| format!("{path} no longer compares with {kind}")));
+    errors
+}
+
+fn is_controller_of(path: &str, kind: &str) -> bool {
+    let module = path.strip_prefix("controllers/src/").and_then(|rest| rest.split(['/', '.']).next());
+    module.is_some_and(|module| module.replace('_', "").eq_ignore_ascii_case(kind))
+}
+
+/// Maps `"Job"`, `"jobs"` and `"jobs.batch"`, with their quotes, to `Job`.
+fn kinds_by_literal() -> BTreeMap<String, &'static str> {
+    let rows = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/data/kinds.tsv")).lines().skip(1);
+    let literals = rows.flat_map(|row| {
+        let cells: Vec<&str> = row.split('\t').collect();
+        let (group, kind, plural) = (cells[0], cells[2], cells[3]);
+        [kind, plural, &format!("{plural}.{group}")].map(|name| (format!("{name:?}"), kind))
+    });
+    literals.collect()
+}
+
+/// Reads `crates/*/src` without test files, and without the simulator, which tests the cluster.
+fn production_sources() -> Vec<Source> {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let entries = |folder: &Path| fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+    let mut pending: Vec<_> =
+        entries(&crates).filter(|path| !path.ends_with("simulation")).map(|path| path.join("src")).collect();
+    let mut sources = Vec::new();
+    while let Some(path) = pending.pop() {
+        if path.file_stem().is_some_and(|stem| stem == "tests") {
+            continue;
+        }
+        if path.is_dir() {
+            pending.extend(entries(&path));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let name = path.strip_prefix(&crates).expect("a path below crates").to_string_lossy();
+            sources.push(Source::parse(&name, &fs::read_to_string(&path).expect("a source file")));
+        }
+    }
+    sources.sort_by(|a, b| a.path.cmp(&b.path));
+    sources
+}
+
+struct Token {
+    /// A string literal keeps its quotes.
+    text: String,
+    line: usize,
+    /// The index of the opening bracket around the token.
+    parent: Option<usize>,
+    /// For an opening bracket, the index of the closing one.
+    end: usize,
+}
+
+/// The tokens of one file, without comments and `#[cfg(test)]` items.
+struct Source {
+    path: String,
+    tokens: Vec<Token>,
+    /// For each constant, import and variable set to a literal: the token that gives its value.
+    definitions: BTreeMap<String, usize>,
+}
+
+impl Source {
+    fn parse(path: &str, mut code: &str) -> Self {
+        let mut source = Self { path: path.to_owned(), tokens: Vec::new(), definitions: BTreeMap::new() };
+        let (mut line, mut open, mut test_item) = (1, Vec::<usize>::new(), None);
+        while !code.is_empty() {
+            let at = source.tokens.len();
+            if code.starts_with("#[cfg(test)]") {
+                test_item.get_or_insert((at, open.len()));
+            }
+            let (text, rest) = code.split_at(token_length(code));
+            code = rest;
+            line += text.matches('\n').count();
+            if text.trim().is_empty() || text.starts_with("//") {
+                continue;
+            }
+            if matches!(text, ")" | "]" | "}") {
+                source.tokens[open.pop().expect("brackets are balanced")].end = at;
+            }
+            let text = if text.contains('"') { text.trim_matches(['b', 'r', '#']) } else { text };
+            source.tokens.push(Token { text: text.to_owned(), line, parent: open.last().copied(), end: at });
+            if matches!(text, "(" | "[" | "{") {
+                open.push(at);
+            }
+            if let Some((start, _)) =
+                test_item.take_if(|(_, depth)| matches!(text, ";" | "}" | ",") && *depth == open.len())
+            {
+                source.tokens.truncate(start);
+            }
+        }
+        source.definitions = (0..source.tokens.len()).filter_map(|at| source.definition(at)).collect();
+        source
+    }
+
+    /// Returns the text of the token `offset` positions from `at`.
+    fn text(&self, at: usize, offset: isize) -> &str {
+        at.checked_add_signed(offset).and_then(|at| self.tokens.get(at)).map_or("", |token| &token.text)
+    }
+
+    /// Finds the next of these tokens within the same brackets.
+    fn next(&self, at: usize, texts: &[&str]) -> Option<usize> {
+        (at..self.tokens.len())
+            .find(|i| self.tokens[*i].parent == self.tokens[at].parent && texts.contains(&self.text(*i, 0)))
+    }
+
+    /// If the token at `at` introduces a name, returns the name and the index of its value.
+    fn definition(&self, at: usize) -> Option<(String, usize)> {
+        let name = self.text(at, 0);
+        let value = match self.text(at, -1) {
+            // A strategy stands for its first field, `resource`.
+            "const" | "static" if self.text(at, 6) == "resource" => self.next(at + 6, &[","])? - 1,
+            "const" | "static" if is_constant(name) => self.next(at, &[";"])? - 1,
+            "let" if self.text(at, 2).starts_with('"') && self.text(at, 3) == ";" => at + 2,
+            "as" if is_constant(name) => at - 2,
+            _ => return None,
+        };
+        Some((name.to_owned(), value))
+    }
+
+    /// Returns the module in `module::NAME` or `module::{.., NAME}`.
+    fn qualifier(&self, at: usize) -> Option<&str> {
+        let start = [Some(at), self.tokens[at].parent].into_iter().flatten().find(|at| self.text(*at, -1) == "::")?;
+        Some(self.text(start, -2))
+    }
+
+    /// Returns the string literal that the token is or names.
+    fn literal<'a>(&'a self, at: usize, sources: &'a [Self]) -> Option<&'a str> {
+        let name = self.text(at, 0);
+        if name.starts_with('"') {
+            return Some(name);
+        }
+        if matches!(self.text(at, -1), "." | "let") {
+            return None;
+        }
+        if let Some(value) = self.definitions.get(name).filter(|_| matches!(self.qualifier(at), None | Some("Self"))) {
+            return self.literal(*value, sources);
+        }
+        if !is_constant(name) {
+            return None;
+        }
+        // Without a qualifier, the first occurrence is the import.
+        let first = || self.qualifier(self.tokens.iter().position(|token| token.text == name)?);
+        let file = match self.qualifier(at).or_else(first) {
+            None | Some("super") => format!("{}.rs", self.path.rsplit_once('/')?.0),
+            Some("crate") => "/lib.rs".to_owned(),
+            Some(module) => format!("/{module}.rs"),
+        };
+        let mut modules = sources.iter().filter(|other| other.path.ends_with(&file) && other.path != self.path);
+        modules.find_map(|module| module.literal(*module.definitions.get(name)?, sources))
+    }
+
+    /// Returns the name of each function, and whether it returns `bool`.
+    fn functions(&self) -> impl Iterator<Item = (&str, bool)> {
+        let returns_bool = |at: usize| self.next(at, &["{", ";"]).is_some_and(|body| self.text(body, -1) == "bool");
+        (0..self.tokens.len())
+            .filter(|at| self.text(*at, 0) == "fn")
+            .map(move |at| (self.text(at, 1), returns_bool(at)))
+    }
+
+    /// Whether the token, or a tuple or struct around it, is an operand of a comparison, a pattern or a row of a table.
+    fn is_compared(&self, at: usize, comparing: &BTreeSet<&str>) -> bool {
+        let (mut start, mut end) = (at, at);
+        loop {
+            while matches!(self.text(start, -1), "::" | "&" | "*") || self.text(start, 0) == "::" {
+                start -= 1;
+            }
+            while self.text(end, 1) == "."
+                && matches!(self.text(end, 2), "into" | "to_owned" | "to_string" | "resource")
+            {
+                end += if self.text(end, 3) == "(" { 4 } else { 2 };
+            }
+            if matches!(self.text(start, -1), "==" | "!=")
+                || matches!(self.text(end, 1), "==" | "!=" | "=>" | "|" | "if" | "=")
+            {
+                return true;
+            }
+            if self.text(end, 1) == "." {
+                return comparing.contains(self.text(end, 2));
+            }
+            let Some(open) = self.tokens[start].parent else { return false };
+            let before = self.text(open, if self.text(open, -1) == "!" { -2 } else { -1 });
+            let keyword = matches!(before, "if" | "in" | "let" | "match" | "return" | "while" | "vec");
+            let applied = !keyword && before.ends_with(|c: char| c.is_alphanumeric() || ")]?".contains(c));
+            start = match self.text(open, 0) {
+                "[" => return !applied && !self.is_in_json(open),
+                "(" if !applied => open,
+                _ if before.starts_with(char::is_uppercase)
+                    && matches!(self.text(start, -1), "(" | "," | ":" | "|") =>
+                {
+                    open - 1
+                }
+                bracket => return bracket == "(" && comparing.contains(before),
+            };
+            end = self.tokens[open].end;
+        }
+    }
+
+    fn is_in_json(&self, at: usize) -> bool {
+        self.tokens[at].parent.is_some_and(|open| self.text(open, -2) == "json" || self.is_in_json(open))
+    }
+}
+
+fn is_constant(name: &str) -> bool {
+    name.starts_with(char::is_uppercase) && !name.contains(char::is_lowercase)
+}
+
+/// Returns the length of the token, comment or white space at the start of `code`.
+fn token_length(code: &str) -> usize {
+    let word = code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len());
+    let after_hashes = code[word..].trim_start_matches('#');
+    let first = code.chars().next().expect("the code is not empty");
+    if matches!(&code[..word], "r" | "br") && after_hashes.starts_with('"') {
+        let quote = code.len() - after_hashes.len();
+        let closing = format!("\"{}", &code[word..quote]);
+        quote + 1 + after_hashes[1..].find(&closing).expect("the raw string ends") + closing.len()
+    } else if first == '"' || code.starts_with("'\\") || first == '\'' && code.chars().nth(2) == Some('\'') {
+        let mut escaped = false;
+        let closing = code[1..].find(|c| {
+            let closes = c == first && !escaped;
+            escaped = c == '\\' && !escaped;
+            closes
+        });
+        closing.expect("the literal ends") + 2
+    } else if code.starts_with("//") {
+        code.find('\n').unwrap_or(code.len())
+    } else if ["==", "!=", "=>", "::", "||"].iter().any(|operator| code.starts_with(operator)) {
+        2
+    } else {
+        word.max(first.len_utf8())
+    }
+}
