@@ -586,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn other_users_cannot_look() {
+    fn the_directory_is_private() {
         let dir = tempfile::tempdir().expect("a directory");
         let (own, file) = (dir.path().join("node"), dir.path().join("node/container.json"));
         let mode = |path: &Path| std::fs::metadata(path).expect("is there").permissions().mode() & 0o777;

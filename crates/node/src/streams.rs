@@ -53,7 +53,9 @@ async fn serve_stream(mut sender: Sender, mut receiver: Receiver, runtime: Arc<d
         }
     };
     let half_close = matches!(head, NodeStream::Forward { .. });
-    match open(head, &runtime).await {
+    let shared = runtime.clone();
+    let opened = rt::spawn_may_block("stream opening", async move { open(head, &shared).await }).await;
+    match opened.unwrap_or_else(|_| Err(refuse(500, "opening the stream was aborted"))) {
         Err(refused) => reject(&mut sender, &refused).await,
         Ok(OpenedStream::Log(log)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {

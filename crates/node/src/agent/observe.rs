@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_of_all_sandboxes_stand_in_order() {
+    fn runs_of_all_sandboxes_are_ordered() {
         let container = |id: &str, attempt, started, end: Option<i32>| ContainerView {
             id: id.into(),
             name: "c".into(),

@@ -22,7 +22,7 @@ pub(crate) struct PodState {
     pub(crate) name: String,
     pub(crate) observed: Observed,
     /// The resources and host ports that are allocated to the pod.
-    pub(crate) usage: Requests,
+    pub(crate) requests: Requests,
     /// A requested resize. It takes effect when the node has enough free resources.
     pending_resize: Option<(Requests, Arc<Pod>)>,
     /// The result of node admission; `None` until it is decided.
@@ -67,7 +67,7 @@ impl PodState {
             namespace: text("namespace"),
             name: text("name"),
             observed: Observed::default(),
-            usage: Requests::of(object),
+            requests: Requests::of(object),
             pending_resize: None,
             admission: None,
             status: None,
@@ -88,18 +88,18 @@ impl PodState {
     pub(crate) fn update(&mut self, object: &Value) -> bool {
         self.deleted = false;
         self.pending_resize = None;
-        let (mut pod, usage) = (Pod::read(object).map(Arc::new), Requests::of(object));
+        let (mut pod, requests) = (Pod::read(object).map(Arc::new), Requests::of(object));
         if let (Ok(new), Ok(current)) = (&mut pod, &self.pod)
-            && usage != self.usage
+            && requests != self.requests
             && self.holds_resources()
         {
-            self.pending_resize = Some((usage, new.clone()));
+            self.pending_resize = Some((requests, new.clone()));
             let new = Arc::make_mut(new);
             new.spec.keep_resources(&current.spec);
             // Clients take a new observedGeneration without a resize condition for a finished resize.
             new.metadata.generation = current.metadata.generation;
         } else {
-            self.usage = usage;
+            self.requests = requests;
         }
         let old = std::mem::replace(&mut self.pod, pod);
         let (Ok(old), Ok(new)) = (&old, &self.pod) else { return false };
@@ -110,7 +110,7 @@ impl PodState {
     /// The resources that a pending resize requests.
     #[must_use]
     pub(crate) fn pending_resize(&self) -> Option<&Requests> {
-        self.pending_resize.as_ref().map(|(usage, _)| usage)
+        self.pending_resize.as_ref().map(|(requests, _)| requests)
     }
 
     /// Applies the pending resize, or records why it does not fit. Returns whether the pod's status may have changed.
@@ -119,9 +119,9 @@ impl PodState {
         let mut changed = pending.is_none() || pending != self.observed.resize_pending;
         self.observed.resize_pending = pending;
         if self.observed.resize_pending.is_none()
-            && let Some((usage, pod)) = self.pending_resize.take()
+            && let Some((requests, pod)) = self.pending_resize.take()
         {
-            (self.usage, self.pod) = (usage, Ok(pod));
+            (self.requests, self.pod) = (requests, Ok(pod));
         }
         if let (Some((_, resized)), Ok(pod)) = (&self.pending_resize, &mut self.pod)
             && pod.metadata.generation != resized.metadata.generation

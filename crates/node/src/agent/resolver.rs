@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_server_that_somebody_installs_is_asked() {
+    fn pods_use_a_custom_dns_server() {
         let service = |selector: Value| json!({"spec": {"clusterIP": "10.96.0.10", "selector": selector}});
         let range = Cidr::parse("10.244.1.0/24").ok();
         let custom = service(json!({"k8s-app": "coredns"}));

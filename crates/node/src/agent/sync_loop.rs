@@ -373,7 +373,7 @@ impl SyncLoop {
 
     fn allocated_to_others(&self, uid: &str) -> Vec<&Requests> {
         let others = self.pods.iter().filter(|(other, state)| *other != uid && state.holds_resources());
-        others.map(|(_, state)| &state.usage).collect()
+        others.map(|(_, state)| &state.requests).collect()
     }
 
     /// Lists the pod's containers. [`Self::sync_pod`] runs when the listing arrives.

@@ -32,8 +32,8 @@ impl Requests {
 /// # Errors
 /// The first check that failed.
 pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Rejection> {
-    let usage = Requests::of(pod);
-    check_resources(&usage, node, others).map_err(|(resource, error)| Rejection {
+    let requests = Requests::of(pod);
+    check_resources(&requests, node, others).map_err(|(resource, error)| Rejection {
         reason: format!("OutOf{resource}"),
         message: format!("Pod was rejected: {error}"),
     })?;
@@ -43,7 +43,7 @@ pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Reje
         return Err(predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
     }
     let taken = |port: &HostPort| others.iter().flat_map(|other| &other.ports).any(|other| other.clashes(port));
-    if usage.ports.iter().any(taken) {
+    if requests.ports.iter().any(taken) {
         return Err(predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports"));
     }
     let tolerations = pod["spec"]["tolerations"].as_array().map_or(&[][..], Vec::as_slice);
@@ -54,27 +54,27 @@ pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Reje
     Ok(())
 }
 
-/// Checks that a running pod can be resized to `usage`.
+/// Checks that a running pod can be resized to `requests`.
 ///
 /// # Errors
 /// The reason and message of the condition `PodResizePending`.
-pub fn resize(usage: &Requests, node: &Value, others: &[&Requests]) -> Result<(), (&'static str, String)> {
-    check_resources(usage, node, others).map_err(|(_, error)| {
-        let ever = check_resources(usage, node, &[]).is_ok();
+pub fn resize(requests: &Requests, node: &Value, others: &[&Requests]) -> Result<(), (&'static str, String)> {
+    check_resources(requests, node, others).map_err(|(_, error)| {
+        let ever = check_resources(requests, node, &[]).is_ok();
         (if ever { "Deferred" } else { "Infeasible" }, error)
     })
 }
 
 /// Fails with the first insufficient resource and a message.
-fn check_resources(usage: &Requests, node: &Value, others: &[&Requests]) -> Result<(), (Box<str>, String)> {
+fn check_resources(requests: &Requests, node: &Value, others: &[&Requests]) -> Result<(), (Box<str>, String)> {
     // Resources that the Node does not list are not checked.
     let allocatable = api::kinds::facet("nodes", node).amounts;
     for (resource, capacity) in &allocatable {
-        let of = |usage: &Requests| {
-            let mut amounts = usage.amounts.iter();
+        let of = |requests: &Requests| {
+            let mut amounts = requests.amounts.iter();
             amounts.find(|(name, _)| name == resource).map_or(0, |(_, amount)| i128::from(*amount))
         };
-        let (requested, used) = (of(usage), others.iter().map(|other| of(other)).sum::<i128>());
+        let (requested, used) = (of(requests), others.iter().map(|other| of(other)).sum::<i128>());
         if requested > 0 && used + requested > i128::from(*capacity) {
             // The CPU is shown in thousandths, everything else in whole units.
             let shown = |amount: i128| if &**resource == "cpu" { amount } else { amount.div_euclid(1_000) };

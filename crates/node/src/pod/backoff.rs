@@ -80,7 +80,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn waits_double_from_ten_seconds_to_five_minutes_and_are_forgiven() {
+    fn back_off_doubles_from_ten_seconds_to_five_minutes_and_resets() {
         let exit = |ran: u64| Exit {
             code: 1,
             signal: 0,

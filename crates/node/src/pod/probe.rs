@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_is_asked_before_startup_has_passed() {
+    fn other_probes_wait_for_the_startup_probe() {
         let container = container(json!({
             "startupProbe": {"exec": {"command": ["a"]}, "initialDelaySeconds": 3, "periodSeconds": 2},
             "readinessProbe": {"httpGet": {"port": "web"}}, "livenessProbe": {"httpGet": {"port": 80}, "initialDelaySeconds": 60}}));

@@ -587,7 +587,7 @@ impl Container {
 fn strip_nulls(value: &mut Value) {
     match value {
         Value::Object(members) => {
-            members.retain(|_, member| !member.is_null());
+            members.retain(|_, field| !field.is_null());
             members.values_mut().for_each(strip_nulls);
         }
         Value::Array(items) => items.iter_mut().for_each(strip_nulls),
@@ -601,7 +601,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn odd_pods_are_errors_in_words() {
+    fn invalid_pods_are_errors() {
         let meta = json!({"name": "p", "namespace": "d", "uid": "u"});
         let table = [
             (json!({"metadata": {"name": "p"}}), "no uid"),
@@ -612,9 +612,9 @@ mod tests {
             (json!({"metadata": {"name": "p", "namespace": "d", "uid": "../../etc"}}), "file name"),
             (json!({"metadata": meta, "spec": {"restartPolicy": "Perhaps", "containers": []}}), "Perhaps"),
         ];
-        for (pod, words) in table {
+        for (pod, expected) in table {
             let error = Pod::read(&pod).expect_err("an odd pod");
-            assert!(error.contains(words), "{error} / {words}");
+            assert!(error.contains(expected), "{error} / {expected}");
         }
     }
 

@@ -112,8 +112,8 @@ mod tests {
             (&two, used([0, 0, 0], [5, 0]), Some("Container a exceeded its local ephemeral storage limit \"4Mi\". ")),
             (&free, used([0, 99, 99], [99, 99]), None),
         ];
-        for (pod, used, words) in table {
-            assert_eq!(exceeded_limit(pod, &used).as_deref(), words, "{used:?}");
+        for (pod, used, expected) in table {
+            assert_eq!(exceeded_limit(pod, &used).as_deref(), expected, "{used:?}");
         }
     }
 }

@@ -50,11 +50,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_cannot_be_given_is_refused() {
-        let ask = |member: &str, value: serde_json::Value, of_container: bool| {
+    fn unsupported_features_are_refused() {
+        let ask = |field_name: &str, value: serde_json::Value, of_container: bool| {
             let mut spec = json!({"containers": [{"name": "c"}]});
             let place = if of_container { &mut spec["containers"][0] } else { &mut spec };
-            place[member] = value;
+            place[field_name] = value;
             let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec});
             let pod = Pod::read(&pod).expect("a pod");
             let ask = |features| find_unsupported(&pod, &pod.spec.containers[0], features);
@@ -78,8 +78,8 @@ mod tests {
             ("volumeMounts", mount("Enabled"), true, (true, false)),
             ("volumeMounts", mount("IfPossible"), true, (false, false)),
         ];
-        for (member, value, of_container, expected) in table {
-            assert_eq!(ask(member, value.clone(), of_container), expected, "{member} {value}");
+        for (field_name, value, of_container, expected) in table {
+            assert_eq!(ask(field_name, value.clone(), of_container), expected, "{field_name} {value}");
         }
     }
 }

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_sources_are_errors_in_words() {
+    fn invalid_sources_are_errors() {
         let table = [
             (json!({"name": "v", "configMap": {"name": "none"}}), "not found"),
             (json!({"name": "v", "configMap": {"name": "m", "items": [{"key": "z", "path": "z"}]}}), "no key z"),
@@ -207,8 +207,8 @@ mod tests {
         ];
         let unknown = json!([{"configMap": {"name": "m"}}, {"clusterTrustBundle": {"name": "b", "path": "ca.crt"}}]);
         let unknown = (json!({"name": "v", "projected": {"sources": unknown}}), "clusterTrustBundle is not supported");
-        for (volume, words) in table.into_iter().chain([unknown]) {
-            assert!(files(volume).expect_err("bad").contains(words), "{words}");
+        for (volume, expected) in table.into_iter().chain([unknown]) {
+            assert!(files(volume).expect_err("bad").contains(expected), "{expected}");
         }
         assert_eq!(
             files(json!({"name": "v", "configMap": {"name": "none", "optional": true}})),

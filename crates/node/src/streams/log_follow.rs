@@ -52,7 +52,7 @@ impl LogStream {
 pub(super) async fn send(log: LogStream, mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
     let follow = log.follow;
     let sending = async {
-        if let Err(error) = run(log, &mut sender, runtime.as_ref()).await {
+        if let Err(error) = run(log, &mut sender, &runtime).await {
             tracing::debug!(%error, "log stream ended with an error");
         }
         // The client may have disconnected.
@@ -68,7 +68,7 @@ pub(super) async fn send(log: LogStream, mut sender: Sender, mut receiver: Recei
     select(std::pin::pin!(sending), std::pin::pin!(disconnected)).await;
 }
 
-async fn run(log: LogStream, sender: &mut Sender, runtime: &dyn Runtime) -> io::Result<()> {
+async fn run(log: LogStream, sender: &mut Sender, runtime: &Arc<dyn Runtime>) -> io::Result<()> {
     let LogStream { uid, container, mut files, mut text, follow } = log;
     let mut buffer = vec![0; STREAM_FRAME_MAX];
     // Whether the next end of file ends the stream. Set when the container has exited.
@@ -118,8 +118,10 @@ async fn write(sender: &mut Sender, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Whether the container has exited or was removed. False on a runtime error, so that the check is repeated.
-async fn ended(runtime: &dyn Runtime, uid: &str, container: &str) -> bool {
-    let Ok(views) = runtime.list(Some(uid)).await else { return false };
+async fn ended(runtime: &Arc<dyn Runtime>, uid: &str, container: &str) -> bool {
+    let (runtime, uid) = (runtime.clone(), uid.to_owned());
+    let listing = rt::spawn_may_block("log listing", async move { runtime.list(Some(&uid)).await });
+    let Ok(Ok(views)) = listing.await else { return false };
     let mut all = views.iter().flat_map(|view| &view.containers);
     all.find(|view| view.id == container).is_none_or(|view| view.end.is_some())
 }

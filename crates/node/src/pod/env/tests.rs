@@ -77,9 +77,9 @@ fn missing_sources_are_errors() {
         (json!([{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "spec.secrets"}}}]), "unsupported fieldPath"),
         (json!([{"name": "A", "valueFrom": {}}]), "names no source"),
     ];
-    for (env, words) in table {
+    for (env, expected) in table {
         let error = variables(json!({}), json!({"name": "c", "env": env})).expect_err("missing");
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }
 

@@ -207,7 +207,7 @@ fn a_lost_sandbox_is_made_again_and_containers_run_in_it() {
 }
 
 #[test]
-fn a_sick_container_is_stopped_and_an_old_attempt_discarded() {
+fn an_unhealthy_container_is_stopped_and_an_old_run_removed() {
     let pod =
         pod(json!({"containers": [{"name": "a", "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1}}]}));
     let mut observed = with(

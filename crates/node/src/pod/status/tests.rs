@@ -209,7 +209,7 @@ fn ephemeral_containers_have_their_own_list() {
 }
 
 #[test]
-fn an_evicted_pod_says_why_and_goes_on_saying_it() {
+fn an_evicted_pod_keeps_its_reason() {
     let pod = pod(json!({"containers": [{"name": "a"}]}));
     let ended = Observed { containers: [("a".to_owned(), vec![attempt(0, 0, exited(137, 5))])].into(), ..up() };
     let first = generate(&pod, &Observed { evicted: Some("too much".into()), ..ended.clone() }, None, &host(), 9);

@@ -46,9 +46,9 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F)
 }
 
 impl TestCluster {
-    async fn create(&mut self, resource: &str, object: Value) {
-        let response = self.client.ask("POST", &format!("/api/v1/namespaces/default/{resource}"), object).await;
-        assert!(matches!(response, ApiResponse::Answer(201, _)), "{response:?}");
+    async fn send(&mut self, method: &str, path: &str, object: Value) {
+        let response = self.client.ask(method, &format!("/api/v1/namespaces/default/{path}"), object).await;
+        assert!(matches!(response, ApiResponse::Answer(200 | 201, _)), "{response:?}");
     }
 
     /// Creates a pod on `n1` with two containers. Its image and its optional ConfigMap have the pod's name.
@@ -56,7 +56,8 @@ impl TestCluster {
         let containers = ["a", "b"].map(|container| json!({"name": container, "image": name}));
         let volume = json!({"name": "v", "configMap": {"name": name, "optional": true}});
         let spec = json!({"nodeName": "n1", "containers": containers, "volumes": [volume]});
-        self.create("pods", json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})).await;
+        self.send("POST", "pods", json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}))
+            .await;
     }
 
     fn get(&self, resource: &str, namespace: &str, name: &str) -> Value {
@@ -102,7 +103,7 @@ fn a_pod_starts_within_five_seconds_while_a_pull_a_mount_and_a_listing_hang() {
         cluster.create_pod("mounting").await;
         // The new ConfigMap makes the agent refresh the volume of the running pod.
         let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "old"}});
-        cluster.create("configmaps", config_map).await;
+        cluster.send("POST", "configmaps", config_map).await;
         sleep(15).await;
         cluster.create_pod("new").await;
         sleep(5).await;
@@ -141,7 +142,12 @@ fn stale_listings_start_nothing_twice() {
     simulate(|mut cluster| async move {
         cluster.machine.faults().lock().listing_delay = Some(Duration::from_secs(1));
         cluster.create_pod("slow").await;
-        sleep(20).await;
+        // Each change requests a listing, so there is always one that began before the running action had its effect.
+        for change in 0..40 {
+            let patch = json!({"metadata": {"labels": {"change": change.to_string()}}});
+            cluster.send("PATCH", "pods/slow", patch).await;
+            rt::sleep(Duration::from_millis(500)).await;
+        }
         assert!(cluster.is_running("slow"));
         let sandboxes = cluster.machine.views(None);
         assert_eq!((sandboxes.len(), cluster.machine.lives().len()), (1, 2));

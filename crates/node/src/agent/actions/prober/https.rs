@@ -33,7 +33,7 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     #[tokio::test]
-    async fn a_certificate_that_nobody_knows_is_good_enough_and_what_is_no_tls_is_an_error() {
+    async fn any_certificate_is_accepted_but_tls_is_required() {
         let authority = link::authority::Authority::generate("c1", api::revision::Millis(rt::wall())).expect("founds");
         let holder = link::authority::CertificateSubject::ApiServer { names: Vec::new() };
         let own = authority.issue(&holder, api::revision::Millis(rt::wall())).expect("a certificate");
