@@ -112,7 +112,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
     ("node/src/agent/sync_loop.rs", "ConfigMap EndpointSlice Node Pod Secret Service",
         "dispatches the objects that the node receives"),
-    ("node/src/dns/resident.rs", "Pod", "`pods` is the name of an nftables chain"),
+    ("node/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
     ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a ConfigMap"),
     ("node/src/pod/volume_files.rs", "Secret", "the values of a Secret are base64, unlike those of a ConfigMap"),
     ("scheduler/src/cluster.rs", "Node Pod", "caches nodes and pods; `pods` is also an allocatable resource"),

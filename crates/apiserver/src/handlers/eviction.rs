@@ -17,7 +17,7 @@ use api::object::Object;
 use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::status::{Cause, Status};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
