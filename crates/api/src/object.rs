@@ -69,14 +69,14 @@ pub enum BodyError {
 impl std::fmt::Display for BodyError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::NotAnObject => f.write_str("an object is a JSON object with metadata"),
+            Self::NotAnObject => f.write_str("an object must be a JSON object with metadata"),
             Self::NoKind => f.write_str("an object needs apiVersion and kind"),
             Self::NoName => f.write_str("an object needs metadata.name"),
             Self::TooLarge(size) => {
-                write!(f, "an object may have {} bytes, this has {size}", crate::limits::OBJECT_BYTES_MAX)
+                write!(f, "an object may have at most {} bytes, but has {size}", crate::limits::OBJECT_BYTES_MAX)
             }
             Self::TooDeep => {
-                write!(f, "an object may nest {} levels, this nests more", crate::codec::depth::LEVELS_MAX)
+                write!(f, "the object is nested deeper than {} levels", crate::codec::depth::LEVELS_MAX)
             }
         }
     }

@@ -20,7 +20,7 @@ pub fn columns(kind: &Kind) -> Value {
     }
     let mut list = vec![define(&Column::NAME)];
     if kind.columns.is_empty() {
-        list.push(column(if kind.custom() { "Age" } else { "Created At" }, "date", "", "When it was made.", 0));
+        list.push(column(if kind.custom() { "Age" } else { "Created At" }, "date", "", "The creation time.", 0));
     }
     for printer in &kind.columns {
         list.push(column(&printer.name, &printer.kind, &printer.format, &printer.description, printer.priority));

@@ -199,7 +199,7 @@ async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Ar
     // Each connection holds a permit until it closes.
     let all = permits.acquire_many(u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX));
     if rt::timeout(SHUTDOWN_MAX, all).await.is_none() {
-        tracing::info!("requests were still running when the API server stopped");
+        tracing::info!("the API server stopped before all requests had finished");
     }
 }
 

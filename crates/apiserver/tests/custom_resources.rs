@@ -146,7 +146,7 @@ async fn invalid_definitions_are_rejected() {
                 d["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"],
             "clientConfig": {"url": "https://a.example/c"}}})
             },
-            "spec.conversion.strategy: Forbidden: conversion by webhook is not offered",
+            "spec.conversion.strategy: Forbidden: conversion by webhook is not supported",
         ),
         (
             |d| {

@@ -78,7 +78,7 @@ fn rows() -> Vec<Row> {
         ("POST", "aliases of YAML", dry(), YAML, aliases(99), 201, ""),
         ("POST", "aliases of YAML", dry(), YAML, aliases(100), 400, "error converting YAML to JSON"),
         ("POST", "object", format!("{PODS}?dryRun=All"), "", pod(1_500_000), 201, ""),
-        ("POST", "object", PODS.into(), "", pod(1_536 * 1024), 413, "an object may have 1572864 bytes"),
+        ("POST", "object", PODS.into(), "", pod(1_536 * 1024), 413, "an object may have at most 1572864 bytes"),
         ("PATCH", "operations", ONE.into(), JSON_PATCH, tests(10_000), 200, ""),
         (
             "PATCH",
@@ -205,7 +205,11 @@ async fn deep_built_in() {
     };
     let (definitions, levels) = ("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", 60);
     let refused = ask(&server, "POST", definitions, &[], definition(JSON_DEPTH_MAX / 2 - 10)).await;
-    assert!(refused.code == 422 && refused.body.contains("schemas may be nested 64 deep"), "{}", refused.code);
+    assert!(
+        refused.code == 422 && refused.body.contains("schemas may be nested at most 64 levels deep"),
+        "{}",
+        refused.code
+    );
     let made = ask(&server, "POST", definitions, &[], definition(levels)).await;
     assert_eq!(made.code, 201, "{}", &made.body[..300.min(made.body.len())]);
     let spec = "{\"a\":".repeat(levels) + "\"x\"" + &"}".repeat(levels);

@@ -84,7 +84,7 @@ impl QueuedCommands {
             _ if lead.here => None,
             None => Some("there is no leader"),
             Some(leader) if leader == me => Some("the leader is not ready yet"),
-            Some(_) => self.forwarded.then_some("this member does not lead"),
+            Some(_) => self.forwarded.then_some("this member is not the leader"),
         }
     }
 }

@@ -198,7 +198,7 @@ impl LinkServer {
         let status = self.member.status();
         let health = match status.health {
             Health::Healthy => "well".to_owned(),
-            Health::Disk(why) => format!("its disk fails: {why}"),
+            Health::Disk(why) => format!("its disk failed: {why}"),
             Health::Damaged(why) => format!("its log is damaged: {why}"),
             Health::Diverged { index, reason: why } => format!("its state differs at log index {index}: {why}"),
             Health::Disputed { index, reason: why } => format!("the members differ at log index {index}: {why}"),

@@ -204,7 +204,7 @@ fn mark_ready(
             kind: POD_READY,
             status: "False",
             reason: NODE_NOT_READY,
-            message: "its node does not answer",
+            message: "the pod's node is not ready",
         };
         put(&mut value, wanted, now, false);
         let message = "Node is not ready";

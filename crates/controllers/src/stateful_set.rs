@@ -432,7 +432,7 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Records a `FailedCreate` Event only once, because every change causes a retry.
     fn record_failure(&mut self, name: &str, error: &str) {
-        let message = format!("pod {name} cannot be made: {error}");
+        let message = format!("cannot create pod {name}: {error}");
         let report = KubernetesEvent { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
         if self.view.get_key(&report.key(&self.value)).is_none() {
             self.record_event(true, "FailedCreate", &message);

@@ -94,7 +94,7 @@ impl std::str::FromStr for RuntimeChoice {
 impl std::fmt::Display for RuntimeChoice {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Auto => f.write_str("by itself"),
+            Self::Auto => f.write_str("chosen automatically"),
             Self::Oci => f.write_str("oci"),
             Self::Process => f.write_str("process"),
             Self::Cri(socket) => write!(f, "cri={}", socket.display()),
@@ -465,7 +465,7 @@ async fn open_runtime(
             return Err("--runtime oci needs root; run as root, or choose --runtime process".into());
         }
         RuntimeChoice::Oci => (Engine::Oci, ""),
-        RuntimeChoice::Process => (Engine::Process, "as asked for"),
+        RuntimeChoice::Process => (Engine::Process, "--runtime process"),
         RuntimeChoice::Auto if root => (Engine::Oci, ""),
         RuntimeChoice::Auto => (Engine::Process, "this agent does not run as root"),
     };

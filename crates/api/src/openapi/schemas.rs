@@ -13,7 +13,7 @@ const LIST_META: &str = "apimachinery.pkg.apis.meta.v1.ListMeta";
 /// Descriptions by field name, used in every message.
 const DESCRIPTIONS: [(&str, &str); 23] = [
     ("apiVersion", "APIVersion defines the group and version of the schema that this object is written in."),
-    ("kind", "Kind is the name of the schema, as its API group has it."),
+    ("kind", "Kind is the name of the object's type within its API group."),
     ("metadata", "Standard object's metadata: name, labels and the other fields that all objects have."),
     (
         "creationTimestamp",

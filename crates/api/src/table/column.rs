@@ -21,11 +21,11 @@ enum Cell {
 impl Column {
     pub(crate) const NAME: Self = Self {
         format: "name",
-        ..Self::text("Name", "The name of the object, unique among its like.", |object, _| {
+        ..Self::text("Name", "The name of the object, unique within its scope.", |object, _| {
             cells::text_or(&object["metadata"]["name"], "")
         })
     };
-    pub(crate) const AGE: Self = Self::text("Age", "How long ago it was made.", |object, now| {
+    pub(crate) const AGE: Self = Self::text("Age", "The time since creation.", |object, now| {
         cells::since(&object["metadata"]["creationTimestamp"], now)
     });
 

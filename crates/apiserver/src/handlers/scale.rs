@@ -142,7 +142,7 @@ fn with_replicas(request: &ResourceRequest, object: &Value, scale: &Value) -> Re
     let replicas = match requested {
         None | Some(Value::Null) => 0,
         Some(value) => {
-            value.as_i64().ok_or_else(|| Status::bad_request("spec.replicas of a Scale is a whole number"))?
+            value.as_i64().ok_or_else(|| Status::bad_request("spec.replicas of a Scale must be an integer"))?
         }
     };
     if !(0..=i64::from(i32::MAX)).contains(&replicas) {
@@ -158,7 +158,7 @@ fn with_replicas(request: &ResourceRequest, object: &Value, scale: &Value) -> Re
     let mut at = &mut new;
     for part in path[1..].split('/') {
         let Some(object) = at.as_object_mut() else {
-            return Err(Status::bad_request(format!("{} has no place for replicas at {path}", request.kind.kind)));
+            return Err(Status::bad_request(format!("cannot set the replicas of {} at {path}", request.kind.kind)));
         };
         at = object.entry(part).or_insert_with(|| json!({}));
     }

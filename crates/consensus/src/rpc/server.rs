@@ -82,7 +82,7 @@ impl RpcServer {
             Request::Snapshot { vote, offset, total, part } => self.snapshot(from, vote, (offset, total), part).await,
             Request::Forward { epoch, record } => self.forward(epoch, &record).await,
             Request::ReadIndex if !self.shared.leadership().here => {
-                Response::NotAccepted("this member does not lead".into())
+                Response::NotAccepted("this member is not the leader".into())
             }
             Request::ReadIndex => match self.reader.index().await {
                 Ok(index) => Response::ReadIndex { index },
@@ -175,7 +175,7 @@ impl RpcServer {
 
     async fn change(&self, wanted: MembershipChange) -> Response {
         if !self.shared.leadership().here {
-            return Response::NotAccepted("this member does not lead".into());
+            return Response::NotAccepted("this member is not the leader".into());
         }
         match change(&self.raft, &self.shared, wanted).await {
             Ok(id) => Response::Changed { id },

@@ -18,7 +18,7 @@ pub(crate) type Rejection = String;
 /// Creates or updates the node's own object. An update keeps the spec, and the labels and annotations of other writers.
 pub(crate) fn register(view: &View, node: &str, mut given: Value) -> Result<Option<Write>, Rejection> {
     if given["kind"] != "Node" || given["metadata"]["name"] != node {
-        return Err(format!("node {node} may register the Node {node} and nothing else"));
+        return Err(format!("node {node} may only register the Node {node}"));
     }
     let key = Key::new("nodes", "", node);
     let Some(old) = view.get_key(&key) else {

@@ -130,7 +130,7 @@ fn resolve_value_from(
     let (kind, reference, objects) = match (&from.config_map_key_ref, &from.secret_key_ref) {
         (Some(reference), _) => ("configmap", reference, &sources.config_maps),
         (None, Some(reference)) => ("secret", reference, &sources.secrets),
-        (None, None) => return Err("valueFrom names no source that this node knows".into()),
+        (None, None) => return Err("valueFrom has no source that this node supports".into()),
     };
     let Some(object) = objects.get(&reference.name) else {
         return if reference.optional { Ok(None) } else { Err(format!("{kind} \"{}\" not found", reference.name)) };

@@ -62,9 +62,9 @@ pub fn generate(pod: &Pod, observed: &Observed, before: Option<&Value>, host: &H
         )
     });
     let gates = gates_open(pod);
-    let pod_cause = cause
-        .clone()
-        .or_else(|| (!gates).then(|| ("ReadinessGatesNotReady", "a readiness gate is not open".to_owned())));
+    let pod_cause = cause.clone().or_else(|| {
+        (!gates).then(|| ("ReadinessGatesNotReady", "the condition of a readiness gate is not True".to_owned()))
+    });
     let mut conditions = vec![
         condition(POD_READY_TO_START_CONTAINERS, observed.sandbox.as_ref().is_some_and(|s| s.ready), None, before, now),
         condition(INITIALIZED, initialized, late_inits, before, now),

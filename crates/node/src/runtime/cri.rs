@@ -51,10 +51,8 @@ impl Cri {
         let version: cri::VersionResponse = client.call(method!("Version"), version).await?;
         let status: cri::StatusResponse = client.call(method!("Status"), cri::StatusRequest { verbose: true }).await?;
         let plugins = status.info.get("cniconfig").and_then(|text| serde_json::from_str(text).ok());
-        let mut limitations = vec![
-            "Exec with input or a terminal, and attach, do not work through this runtime: its streaming server is not bridged."
-                .to_owned(),
-        ];
+        let mut limitations =
+            vec!["Exec with input or a terminal, and attach, are not supported with a CRI runtime.".to_owned()];
         let conditions = status.status.unwrap_or_default().conditions;
         // The agent configures the network later, when it knows the pod CIDR.
         let failed = conditions.into_iter().filter(|condition| !condition.status && condition.kind != "NetworkReady");

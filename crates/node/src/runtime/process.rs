@@ -15,7 +15,7 @@ pub fn limitations(cause: &str) -> Vec<String> {
             "Containers are plain processes of this machine ({cause}): no isolation, no limits, the machine's network, and two pods cannot use the same port."
         ),
         "Volumes are not mounted: their directories are named by variables RUTTER_MOUNT_<PATH>.".into(),
-        "Services are not rerouted on this node.".into(),
+        "Cluster IPs of Services do not work on this node.".into(),
     ]
 }
 

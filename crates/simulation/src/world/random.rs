@@ -51,7 +51,7 @@ impl RandomStream {
 
     /// One of `choices`, which are not empty.
     pub fn pick<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
-        assert!(!choices.is_empty(), "there is something to choose from");
+        assert!(!choices.is_empty(), "the list of choices is not empty");
         &choices[usize::try_from(self.below(choices.len() as u64)).expect("an index fits")]
     }
 

@@ -90,11 +90,11 @@ impl std::fmt::Display for LogError {
             }
             Self::Cluster { wanted, found } => write!(
                 f,
-                "the log is of cluster {found:032x}, not {wanted:032x}: give the member its own directory, or an empty one"
+                "the log belongs to cluster {found:032x}, not {wanted:032x}: give the member its own directory, or an empty one"
             ),
             Self::Order { wanted, given } => write!(f, "the next index of the log is {wanted}, not {given}"),
             Self::TooLarge { bytes } => {
-                write!(f, "{bytes} bytes are more than one entry of the log may have: split the change")
+                write!(f, "{bytes} bytes exceed the size limit of a log entry: split the change")
             }
             Self::NotRetained { index } => write!(f, "entry {index} is no longer retained: ask for a later revision"),
             Self::Failed(error) => {

@@ -193,7 +193,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<FrameHeader, FrameError> {
     let head = FrameHeader {
         length: u32_at(raw, 0),
         batch: u64_at(raw, 8) & 0xffff_ffff_ffff,
-        kind: Kind::of(raw[14]).ok_or(FrameError::Damaged("no such kind of frame"))?,
+        kind: Kind::of(raw[14]).ok_or(FrameError::Damaged("unknown frame type"))?,
         flags: raw[15],
         index: u64_at(raw, 16),
         term: u64_at(raw, 24),
@@ -202,7 +202,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<FrameHeader, FrameError> {
         chain: ChainHash(raw[48..64].try_into().expect("sixteen bytes were taken")),
     };
     if head.length as usize > FRAME_BYTES_MAX {
-        return Err(FrameError::Damaged("longer than a frame may be"));
+        return Err(FrameError::Damaged("the frame exceeds the size limit"));
     }
     let Some(whole) = bytes.get(..head.size()) else { return Err(FrameError::Short(head.size())) };
     if checksum(whole) != u32_at(raw, 4) {

@@ -165,7 +165,7 @@ fn read_last(
             Kind::Truncate => {
                 let next = truncated_to(head.flags, head.index);
                 if next > now.next || next < offsets.first {
-                    return Err(damaged("a truncation to an entry that is not there"));
+                    return Err(damaged("a truncation refers to a missing entry"));
                 }
                 offsets.truncate(next);
                 last_heads.truncate(offsets.at.len());

@@ -28,7 +28,7 @@ pub const VALIDATING_STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Webhooks", "How many webhooks it names.", |object| cells::count(&object["webhooks"])),
+    Column::integer("Webhooks", "The number of webhooks.", |object| cells::count(&object["webhooks"])),
     Column::AGE,
 ];
 

@@ -64,7 +64,7 @@ fn add_finalizer(value: &mut Value) {
 }
 
 fn warnings(definition: &Value) -> Vec<String> {
-    let warning = "x-kubernetes-validations: rules in CEL are kept, and not evaluated by this server yet";
+    let warning = "x-kubernetes-validations: CEL rules are stored, but not evaluated by this server yet";
     has_cel_rules(&definition["spec"]).then(|| warning.to_owned()).into_iter().collect()
 }
 

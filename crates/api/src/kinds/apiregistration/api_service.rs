@@ -22,12 +22,10 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Service", "The service that answers for it.", |object, _| {
+    Column::text("Service", "The Service that serves the API.", |object, _| {
         cells::text_or(&object["spec"]["service"]["name"], "Local")
     }),
-    Column::text("Available", "How many pods have been ready for long enough, or whether it answers.", |object, _| {
-        available_cell(object)
-    }),
+    Column::text("Available", "Whether the API is available.", |object, _| available_cell(object)),
     Column::AGE,
 ];
 

@@ -17,8 +17,8 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Controller", "The controller that serves it.", |object, _| controller_cell(object)),
-    Column::count("Revision", "Which state of its owner it keeps.", |object| number(object, "revision")),
+    Column::text("Controller", "The owning controller.", |object, _| controller_cell(object)),
+    Column::count("Revision", "The revision number.", |object| number(object, "revision")),
     Column::AGE,
 ];
 

@@ -33,20 +33,20 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Desired", "How many pods there should be.", |object| {
+    Column::integer("Desired", "The desired number of pods.", |object| {
         number(&object["status"], "desiredNumberScheduled")
     }),
-    Column::integer("Current", "How many pods there are.", |object| {
+    Column::integer("Current", "The current number of pods.", |object| {
         number(&object["status"], "currentNumberScheduled")
     }),
-    Column::integer("Ready", "How many are ready.", |object| number(&object["status"], "numberReady")),
-    Column::integer("Up-to-date", "How many pods are of the newest template.", |object| {
+    Column::integer("Ready", "The number of ready pods.", |object| number(&object["status"], "numberReady")),
+    Column::integer("Up-to-date", "The number of pods with the newest template.", |object| {
         number(&object["status"], "updatedNumberScheduled")
     }),
-    Column::integer("Available", "How many pods have been ready for long enough, or whether it answers.", |object| {
+    Column::integer("Available", "The number of pods ready for at least minReadySeconds.", |object| {
         number(&object["status"], "numberAvailable")
     }),
-    Column::text("Node Selector", "The labels of the nodes that it is for.", |object, _| {
+    Column::text("Node Selector", "The labels that a node needs to run the pod.", |object, _| {
         cells::pairs(&object["spec"]["template"]["spec"]["nodeSelector"])
     }),
     Column::AGE,

@@ -26,11 +26,11 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Ready", "How many are ready.", |object, _| workload::ready_cell(object)),
-    Column::count("Up-to-date", "How many pods are of the newest template.", |object| {
+    Column::text("Ready", "The number of ready pods.", |object, _| workload::ready_cell(object)),
+    Column::count("Up-to-date", "The number of pods with the newest template.", |object| {
         number(&object["status"], "updatedReplicas")
     }),
-    Column::count("Available", "How many pods have been ready for long enough, or whether it answers.", |object| {
+    Column::count("Available", "The number of pods ready for at least minReadySeconds.", |object| {
         number(&object["status"], "availableReplicas")
     }),
     Column::AGE,

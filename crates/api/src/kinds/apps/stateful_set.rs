@@ -27,7 +27,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Ready", "How many are ready.", |object, _| workload::ready_cell(object)),
+    Column::text("Ready", "The number of ready pods.", |object, _| workload::ready_cell(object)),
     Column::AGE,
     workload::CONTAINERS_COLUMN,
     workload::IMAGES_COLUMN,

@@ -11,21 +11,19 @@ use crate::validation::checks::{
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
-pub(crate) const CONTAINERS_COLUMN: Column = Column::text("Containers", "The names of its containers.", |object, _| {
+pub(crate) const CONTAINERS_COLUMN: Column = Column::text("Containers", "The container names.", |object, _| {
     cells::join_field(&object["spec"]["template"]["spec"]["containers"], "name")
 })
 .wide();
 
-pub(crate) const IMAGES_COLUMN: Column = Column::text("Images", "The images of its containers.", |object, _| {
+pub(crate) const IMAGES_COLUMN: Column = Column::text("Images", "The container images.", |object, _| {
     cells::join_field(&object["spec"]["template"]["spec"]["containers"], "image")
 })
 .wide();
 
 pub(crate) const SELECTOR_COLUMN: Column =
-    Column::text("Selector", "The labels of the pods that it is for.", |object, _| {
-        cells::selector(&object["spec"]["selector"])
-    })
-    .wide();
+    Column::text("Selector", "The label selector for pods.", |object, _| cells::selector(&object["spec"]["selector"]))
+        .wide();
 
 pub(crate) const TEMPLATE_PATH: &str = "spec.template";
 pub(crate) const ABOVE_REPLICAS: &str = "cannot be greater than status.replicas";

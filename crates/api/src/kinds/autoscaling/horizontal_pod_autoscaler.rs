@@ -31,13 +31,13 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Reference", "What it scales.", |object, _| cells::reference(&object["spec"]["scaleTargetRef"])),
-    Column::text("Targets", "What is measured, and what it should be.", |object, _| targets_cell(object)),
-    Column::text("MinPods", "The fewest pods it asks for.", |object, _| {
+    Column::text("Reference", "The object to scale.", |object, _| cells::reference(&object["spec"]["scaleTargetRef"])),
+    Column::text("Targets", "The current and target metric values.", |object, _| targets_cell(object)),
+    Column::text("MinPods", "The minimum number of replicas.", |object, _| {
         cells::text_or(&object["spec"]["minReplicas"], "<unset>")
     }),
-    Column::count("MaxPods", "The most pods it asks for.", |object| number(&object["spec"], "maxReplicas")),
-    Column::count("Replicas", "How many pods there are.", |object| number(&object["status"], "currentReplicas")),
+    Column::count("MaxPods", "The maximum number of replicas.", |object| number(&object["spec"], "maxReplicas")),
+    Column::count("Replicas", "The current number of replicas.", |object| number(&object["status"], "currentReplicas")),
     Column::AGE,
 ];
 

@@ -28,25 +28,27 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Schedule", "When it makes jobs, as cron writes it.", |object, _| {
+    Column::text("Schedule", "The schedule in cron format.", |object, _| {
         cells::text_or(&object["spec"]["schedule"], "")
     }),
-    Column::text("Timezone", "The time zone of its schedule.", |object, _| {
+    Column::text("Timezone", "The time zone of the schedule.", |object, _| {
         cells::text_or(&object["spec"]["timeZone"], "<none>")
     }),
-    Column::text("Suspend", "Whether it makes no jobs for now.", |object, _| cells::flag(&object["spec"]["suspend"])),
-    Column::integer("Active", "How many of its pods or jobs run.", |object| cells::count(&object["status"]["active"])),
-    Column::text("Last Schedule", "When it last made a job.", |object, now| last_schedule_cell(object, now)),
+    Column::text("Suspend", "Whether Job creation is suspended.", |object, _| cells::flag(&object["spec"]["suspend"])),
+    Column::integer("Active", "The number of active Jobs.", |object| cells::count(&object["status"]["active"])),
+    Column::text("Last Schedule", "The time since a Job was last scheduled.", |object, now| {
+        last_schedule_cell(object, now)
+    }),
     Column::AGE,
-    Column::text("Containers", "The names of its containers.", |object, _| {
+    Column::text("Containers", "The container names.", |object, _| {
         cells::join_field(&object["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"], "name")
     })
     .wide(),
-    Column::text("Images", "The images of its containers.", |object, _| {
+    Column::text("Images", "The container images.", |object, _| {
         cells::join_field(&object["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"], "image")
     })
     .wide(),
-    Column::text("Selector", "The labels of the pods that it is for.", |object, _| {
+    Column::text("Selector", "The label selector for pods.", |object, _| {
         cells::selector(&object["spec"]["jobTemplate"]["spec"]["selector"])
     })
     .wide(),

@@ -48,11 +48,11 @@ const ORPHAN_WARNING: &str = "child pods are preserved by default when jobs are 
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Status", "What state it is in.", |object, _| status_cell(object)),
-    Column::text("Completions", "How many pods have succeeded, of how many.", |object, _| completions_cell(object)),
-    Column::text("Duration", "How long it took, or has taken so far.", |object, now| {
-        duration_cell(&object["status"], now)
+    Column::text("Status", "The status of the Job.", |object, _| status_cell(object)),
+    Column::text("Completions", "The succeeded pods and the required completions.", |object, _| {
+        completions_cell(object)
     }),
+    Column::text("Duration", "The running time of the Job.", |object, now| duration_cell(&object["status"], now)),
     Column::AGE,
     workload::CONTAINERS_COLUMN,
     workload::IMAGES_COLUMN,

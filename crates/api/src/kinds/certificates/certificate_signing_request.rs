@@ -42,12 +42,16 @@ pub const STRATEGY: Strategy = Strategy {
 const COLUMNS: &[Column] = &[
     Column::NAME,
     Column::AGE,
-    Column::text("SignerName", "Who is to sign.", |object, _| cells::text_or(&object["spec"]["signerName"], "<none>")),
-    Column::text("Requestor", "Who asked.", |object, _| cells::text_or(&object["spec"]["username"], "")),
-    Column::text("RequestedDuration", "How long the certificate is to be good.", |object, _| {
+    Column::text("SignerName", "The requested signer.", |object, _| {
+        cells::text_or(&object["spec"]["signerName"], "<none>")
+    }),
+    Column::text("Requestor", "The user who created the request.", |object, _| {
+        cells::text_or(&object["spec"]["username"], "")
+    }),
+    Column::text("RequestedDuration", "The requested lifetime of the certificate.", |object, _| {
         cells::text_or(&object["spec"]["expirationSeconds"], "<none>")
     }),
-    Column::text("Condition", "What has become of it.", |object, _| condition_cell(object)),
+    Column::text("Condition", "The approval and issuance status.", |object, _| condition_cell(object)),
 ];
 
 const USAGES: [&str; 23] = [

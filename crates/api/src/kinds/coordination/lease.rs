@@ -16,7 +16,9 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Holder", "Who holds it.", |object, _| cells::text_or(&object["spec"]["holderIdentity"], "")),
+    Column::text("Holder", "The holder of the Lease.", |object, _| {
+        cells::text_or(&object["spec"]["holderIdentity"], "")
+    }),
     Column::AGE,
 ];
 

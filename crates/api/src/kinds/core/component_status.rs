@@ -7,8 +7,10 @@ pub const STRATEGY: Strategy = Strategy { resource: "componentstatuses", columns
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Status", "What state it is in.", |object, _| cells::text_or(&object["conditions"][0]["type"], "")),
-    Column::text("Message", "What is to be said, in words.", |object, _| {
+    Column::text("Status", "The health of the component.", |object, _| {
+        cells::text_or(&object["conditions"][0]["type"], "")
+    }),
+    Column::text("Message", "The message of the health check.", |object, _| {
         cells::text_or(&object["conditions"][0]["message"], "")
     }),
 ];

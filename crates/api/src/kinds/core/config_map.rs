@@ -18,7 +18,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::count("Data", "How many entries it has.", |object| {
+    Column::count("Data", "The number of keys.", |object| {
         cells::count(&object["data"]) + cells::count(&object["binaryData"])
     }),
     Column::AGE,

@@ -19,7 +19,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Endpoints", "The addresses that are behind it.", |object, _| endpoints_cell(object)),
+    Column::text("Endpoints", "The addresses of the endpoints.", |object, _| endpoints_cell(object)),
     Column::AGE,
 ];
 

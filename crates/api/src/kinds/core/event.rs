@@ -39,18 +39,19 @@ pub const STRATEGY: Strategy = Strategy {
 };
 
 const COLUMNS: &[Column] = &[
-    Column::text("Last Seen", "When it happened last.", |object, now| time_cell(object, true, now)),
-    Column::text("Type", "What sort it is.", |object, _| cells::text_or(&object["type"], "")),
-    Column::text("Reason", "Why, in one word.", |object, _| cells::text_or(&object["reason"], "")),
-    Column::text("Object", "What it happened to.", |object, _| object_cell(object)),
-    Column::text("Subobject", "The part of the object that it happened to.", |object, _| {
+    Column::text("Last Seen", "The time since the last occurrence.", |object, now| time_cell(object, true, now)),
+    Column::text("Type", "The type of the event.", |object, _| cells::text_or(&object["type"], "")),
+    Column::text("Reason", "The reason for the event.", |object, _| cells::text_or(&object["reason"], "")),
+    Column::text("Object", "The object that the event is about.", |object, _| object_cell(object)),
+    Column::text("Subobject", "The affected part of the object.", |object, _| {
         cells::text_or(&object["involvedObject"]["fieldPath"], "")
     })
     .wide(),
-    Column::text("Source", "Who told of it.", |object, _| source_cell(object)).wide(),
-    Column::text("Message", "What is to be said, in words.", |object, _| cells::text_or(&object["message"], "")),
-    Column::text("First Seen", "When it happened first.", |object, now| time_cell(object, false, now)).wide(),
-    Column::text("Count", "How often it happened.", |object, _| count_cell(object)).wide(),
+    Column::text("Source", "The component that reported the event.", |object, _| source_cell(object)).wide(),
+    Column::text("Message", "The description of the event.", |object, _| cells::text_or(&object["message"], "")),
+    Column::text("First Seen", "The time since the first occurrence.", |object, now| time_cell(object, false, now))
+        .wide(),
+    Column::text("Count", "The number of occurrences.", |object, _| count_cell(object)).wide(),
     Column::NAME.wide(),
 ];
 

@@ -45,7 +45,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Status", "What state it is in.", |object, _| cells::text_or(&object["status"]["phase"], "")),
+    Column::text("Status", "The phase of the namespace.", |object, _| cells::text_or(&object["status"]["phase"], "")),
     Column::AGE,
 ];
 

@@ -33,8 +33,8 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Status", "What state it is in.", |object, _| status_cell(object)),
-    Column::text("Roles", "What the node is for, by its labels.", |object, _| roles_cell(object)),
+    Column::text("Status", "The status of the node.", |object, _| status_cell(object)),
+    Column::text("Roles", "The roles in the node's labels.", |object, _| roles_cell(object)),
     Column::AGE,
     Column::text("Version", "The version of the node's agent.", |object, _| {
         cells::text_or(&object["status"]["nodeInfo"]["kubeletVersion"], "")
@@ -43,10 +43,8 @@ const COLUMNS: &[Column] = &[
         address_cell(object, "InternalIP")
     })
     .wide(),
-    Column::text("External-IP", "The address at which it is reached from outside.", |object, _| {
-        address_cell(object, "ExternalIP")
-    })
-    .wide(),
+    Column::text("External-IP", "The external address of the node.", |object, _| address_cell(object, "ExternalIP"))
+        .wide(),
     Column::text("OS-Image", "The operating system of the node.", |object, _| {
         cells::text_or(&object["status"]["nodeInfo"]["osImage"], "<unknown>")
     })
@@ -55,7 +53,7 @@ const COLUMNS: &[Column] = &[
         cells::text_or(&object["status"]["nodeInfo"]["kernelVersion"], "<unknown>")
     })
     .wide(),
-    Column::text("Container-Runtime", "What runs containers on the node.", |object, _| {
+    Column::text("Container-Runtime", "The container runtime of the node.", |object, _| {
         cells::text_or(&object["status"]["nodeInfo"]["containerRuntimeVersion"], "<unknown>")
     })
     .wide(),

@@ -25,28 +25,26 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Capacity", "How much it holds.", |object, _| {
+    Column::text("Capacity", "The size of the volume.", |object, _| {
         cells::text_or(&object["spec"]["capacity"]["storage"], "")
     }),
-    Column::text("Access Modes", "Ways in which the volume may be mounted.", |object, _| {
+    Column::text("Access Modes", "The access modes of the volume.", |object, _| {
         access_modes_cell(&object["spec"]["accessModes"])
     }),
-    Column::text("Reclaim Policy", "What becomes of the volume when its claim is gone.", |object, _| {
+    Column::text("Reclaim Policy", "The policy that applies when the claim is deleted.", |object, _| {
         cells::text_or(&object["spec"]["persistentVolumeReclaimPolicy"], "")
     }),
-    Column::text("Status", "What state it is in.", |object, _| phase_cell(object)),
-    Column::text("Claim", "The claim that it is bound to.", |object, _| claim_cell(object)),
-    Column::text("StorageClass", "The class of its storage.", |object, _| {
+    Column::text("Status", "The phase of the volume.", |object, _| phase_cell(object)),
+    Column::text("Claim", "The bound PersistentVolumeClaim.", |object, _| claim_cell(object)),
+    Column::text("StorageClass", "The name of the StorageClass.", |object, _| {
         cells::text_or(&object["spec"]["storageClassName"], "")
     }),
-    Column::text(
-        "VolumeAttributesClass",
-        "The class of attributes that its volume can change between.",
-        |object, _| cells::text_or(&object["spec"]["volumeAttributesClassName"], "<unset>"),
-    ),
-    Column::text("Reason", "Why, in one word.", |object, _| cells::text_or(&object["status"]["reason"], "")),
+    Column::text("VolumeAttributesClass", "The name of the VolumeAttributesClass.", |object, _| {
+        cells::text_or(&object["spec"]["volumeAttributesClassName"], "<unset>")
+    }),
+    Column::text("Reason", "The reason for the phase.", |object, _| cells::text_or(&object["status"]["reason"], "")),
     Column::AGE,
-    Column::text("VolumeMode", "Whether it holds files or is a bare device.", |object, _| {
+    Column::text("VolumeMode", "The volume mode: Filesystem or Block.", |object, _| {
         cells::text_or(&object["spec"]["volumeMode"], "<unset>")
     })
     .wide(),

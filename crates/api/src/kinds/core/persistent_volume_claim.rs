@@ -31,26 +31,24 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Status", "What state it is in.", |object, _| phase_cell(object)),
-    Column::text("Volume", "The volume that it is bound to.", |object, _| {
+    Column::text("Status", "The phase of the claim.", |object, _| phase_cell(object)),
+    Column::text("Volume", "The bound PersistentVolume.", |object, _| {
         cells::text_or(&object["spec"]["volumeName"], "")
     }),
-    Column::text("Capacity", "How much it holds.", |object, _| {
+    Column::text("Capacity", "The size of the volume.", |object, _| {
         cells::text_or(&object["status"]["capacity"]["storage"], "")
     }),
-    Column::text("Access Modes", "Ways in which the volume may be mounted.", |object, _| {
+    Column::text("Access Modes", "The access modes of the volume.", |object, _| {
         access_modes_cell(&object["status"]["accessModes"])
     }),
-    Column::text("StorageClass", "The class of its storage.", |object, _| {
+    Column::text("StorageClass", "The name of the StorageClass.", |object, _| {
         cells::text_or(&object["spec"]["storageClassName"], "")
     }),
-    Column::text(
-        "VolumeAttributesClass",
-        "The class of attributes that its volume can change between.",
-        |object, _| cells::text_or(&object["spec"]["volumeAttributesClassName"], "<unset>"),
-    ),
+    Column::text("VolumeAttributesClass", "The name of the VolumeAttributesClass.", |object, _| {
+        cells::text_or(&object["spec"]["volumeAttributesClassName"], "<unset>")
+    }),
     Column::AGE,
-    Column::text("VolumeMode", "Whether it holds files or is a bare device.", |object, _| {
+    Column::text("VolumeMode", "The volume mode: Filesystem or Block.", |object, _| {
         cells::text_or(&object["spec"]["volumeMode"], "<unset>")
     })
     .wide(),

@@ -16,13 +16,13 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Containers", "The names of its containers.", |object, _| {
+    Column::text("Containers", "The container names.", |object, _| {
         cells::join_field(&object["template"]["spec"]["containers"], "name")
     }),
-    Column::text("Images", "The images of its containers.", |object, _| {
+    Column::text("Images", "The container images.", |object, _| {
         cells::join_field(&object["template"]["spec"]["containers"], "image")
     }),
-    Column::text("Pod Labels", "The labels of its pods.", |object, _| {
+    Column::text("Pod Labels", "The labels in the template.", |object, _| {
         cells::pairs(&object["template"]["metadata"]["labels"])
     }),
 ];

@@ -30,16 +30,14 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Desired", "How many pods there should be.", |object| number(&object["spec"], "replicas")),
-    Column::integer("Current", "How many pods there are.", |object| number(&object["status"], "replicas")),
-    Column::integer("Ready", "How many are ready.", |object| number(&object["status"], "readyReplicas")),
+    Column::integer("Desired", "The desired number of pods.", |object| number(&object["spec"], "replicas")),
+    Column::integer("Current", "The current number of pods.", |object| number(&object["status"], "replicas")),
+    Column::integer("Ready", "The number of ready pods.", |object| number(&object["status"], "readyReplicas")),
     Column::AGE,
     workload::CONTAINERS_COLUMN,
     workload::IMAGES_COLUMN,
-    Column::text("Selector", "The labels of the pods that it is for.", |object, _| {
-        cells::pairs(&object["spec"]["selector"])
-    })
-    .wide(),
+    Column::text("Selector", "The label selector for pods.", |object, _| cells::pairs(&object["spec"]["selector"]))
+        .wide(),
 ];
 
 fn default(value: &mut Value) {

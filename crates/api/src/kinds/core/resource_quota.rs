@@ -23,8 +23,8 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Request", "What requests use, of what may be used.", |object, _| usage_cell(object, "requests")),
-    Column::text("Limit", "What limits use, of what may be used.", |object, _| usage_cell(object, "limits")),
+    Column::text("Request", "The usage and quota of requests.", |object, _| usage_cell(object, "requests")),
+    Column::text("Limit", "The usage and quota of limits.", |object, _| usage_cell(object, "limits")),
     Column::AGE,
 ];
 

@@ -33,8 +33,8 @@ pub const WITHHELD: &str = "history.rutter.dev/values-withheld";
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Type", "What sort it is.", |object, _| cells::text_or(&object["type"], "")),
-    Column::count("Data", "How many entries it has.", |object| cells::count(&object["data"])),
+    Column::text("Type", "The type of the Secret.", |object, _| cells::text_or(&object["type"], "")),
+    Column::count("Data", "The number of keys.", |object| cells::count(&object["data"])),
     Column::AGE,
 ];
 
@@ -101,7 +101,7 @@ fn check_writable(request: &AdmissionRequest<'_>, secret: &Value) -> Result<(), 
         let reason = "this Secret was read from the past, without its values; fill them in and remove the annotation";
         errors.forbidden(format!("metadata.annotations[{WITHHELD}]"), reason);
     } else if join_token::changes(request.old.unwrap_or(&Value::Null), secret) {
-        errors.forbidden("data", "only the cluster writes its join tokens; `rutter token` makes one");
+        errors.forbidden("data", "join tokens cannot be written directly; use `rutter token`");
     }
     errors.into_result(request.kind, request.name)
 }

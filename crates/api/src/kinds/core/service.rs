@@ -41,19 +41,15 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Type", "What sort it is.", |object, _| cells::text_or(&object["spec"]["type"], "")),
-    Column::text("Cluster-IP", "The address at which it is reached from within the cluster.", |object, _| {
+    Column::text("Type", "The type of the Service.", |object, _| cells::text_or(&object["spec"]["type"], "")),
+    Column::text("Cluster-IP", "The address of the Service within the cluster.", |object, _| {
         cells::text_or(&object["spec"]["clusterIP"], "<none>")
     }),
-    Column::text("External-IP", "The address at which it is reached from outside.", |object, _| {
-        external_ip_cell(object)
-    }),
-    Column::text("Port(s)", "The ports at which it is reached.", |object, _| ports_cell(object)),
+    Column::text("External-IP", "The external addresses of the Service.", |object, _| external_ip_cell(object)),
+    Column::text("Port(s)", "The ports of the Service.", |object, _| ports_cell(object)),
     Column::AGE,
-    Column::text("Selector", "The labels of the pods that it is for.", |object, _| {
-        cells::pairs(&object["spec"]["selector"])
-    })
-    .wide(),
+    Column::text("Selector", "The label selector for pods.", |object, _| cells::pairs(&object["spec"]["selector"]))
+        .wide(),
 ];
 
 fn default(value: &mut Value) {

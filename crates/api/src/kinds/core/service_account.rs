@@ -9,7 +9,7 @@ pub const STRATEGY: Strategy = Strategy { resource: "serviceaccounts", columns: 
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::count("Secrets", "How many secrets it names.", |object| cells::count(&object["secrets"])),
+    Column::count("Secrets", "The number of referenced Secrets.", |object| cells::count(&object["secrets"])),
     Column::AGE,
 ];
 

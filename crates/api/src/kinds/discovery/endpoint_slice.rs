@@ -25,11 +25,11 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("AddressType", "The family of its addresses, or that they are names.", |object, _| {
+    Column::text("AddressType", "The address type: IPv4, IPv6 or FQDN.", |object, _| {
         cells::text_or(&object["addressType"], "")
     }),
-    Column::text("Ports", "The ports at which it is reached.", |object, _| ports_cell(object)),
-    Column::text("Endpoints", "The addresses that are behind it.", |object, _| endpoints_cell(object)),
+    Column::text("Ports", "The exposed ports.", |object, _| ports_cell(object)),
+    Column::text("Endpoints", "The addresses of the endpoints.", |object, _| endpoints_cell(object)),
     Column::AGE,
 ];
 

@@ -24,7 +24,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("PriorityLevel", "How its requests are served beside others.", |object, _| {
+    Column::text("PriorityLevel", "The priority level of matching requests.", |object, _| {
         cells::text_or(&object["spec"]["priorityLevelConfiguration"]["name"], "")
     }),
     Column::count(
@@ -32,11 +32,11 @@ const COLUMNS: &[Column] = &[
         "The order in which flow schemas are tried; the smallest is first.",
         |object| number(&object["spec"], "matchingPrecedence"),
     ),
-    Column::text("DistinguisherMethod", "By what requests are told apart into flows.", |object, _| {
+    Column::text("DistinguisherMethod", "The method that divides requests into flows.", |object, _| {
         cells::text_or(&object["spec"]["distinguisherMethod"]["type"], "<none>")
     }),
     Column::AGE,
-    Column::text("MissingPL", "Whether the priority level is not there.", |object, _| {
+    Column::text("MissingPL", "Whether the priority level is missing.", |object, _| {
         cells::text_or(&object["status"]["conditions"][0]["status"], "?")
     }),
 ];

@@ -26,12 +26,12 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Class", "The class of controllers that serve it.", |object, _| {
+    Column::text("Class", "The name of the IngressClass.", |object, _| {
         cells::text_or(&object["spec"]["ingressClassName"], "<none>")
     }),
-    Column::text("Hosts", "The names of hosts that it serves.", |object, _| hosts_cell(object)),
-    Column::text("Address", "The address of the load balancer that leads to it.", |object, _| address_cell(object)),
-    Column::text("Ports", "The ports at which it is reached.", |object, _| ports_cell(object)),
+    Column::text("Hosts", "The host names in the rules.", |object, _| hosts_cell(object)),
+    Column::text("Address", "The addresses of the load balancer.", |object, _| address_cell(object)),
+    Column::text("Ports", "The exposed ports.", |object, _| ports_cell(object)),
     Column::AGE,
 ];
 

@@ -20,10 +20,10 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Controller", "The controller that serves it.", |object, _| {
+    Column::text("Controller", "The controller of this class.", |object, _| {
         cells::text_or(&object["spec"]["controller"], "")
     }),
-    Column::text("Parameters", "What says more of the class.", |object, _| {
+    Column::text("Parameters", "The object that configures the class.", |object, _| {
         cells::text_or(&object["spec"]["parameters"]["name"], "<none>")
     }),
     Column::AGE,

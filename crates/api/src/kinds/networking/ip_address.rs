@@ -20,7 +20,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("ParentRef", "What the address was given to.", |object, _| {
+    Column::text("ParentRef", "The object that uses the address.", |object, _| {
         cells::text_or(&object["spec"]["parentRef"]["name"], "")
     }),
     Column::AGE,

@@ -21,7 +21,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Pod-Selector", "The pods that it is about.", |object, _| {
+    Column::text("Pod-Selector", "The pods that the policy applies to.", |object, _| {
         cells::selector(&object["spec"]["podSelector"])
     }),
     Column::AGE,

@@ -19,7 +19,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("CIDRs", "The ranges that its addresses come from.", |object, _| {
+    Column::text("CIDRs", "The ranges for cluster IPs.", |object, _| {
         cells::join(cells::list(&object["spec"]["cidrs"]).iter().filter_map(cells::scalar), "<none>")
     }),
     Column::AGE,

@@ -18,7 +18,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Handler", "The runtime's name of it.", |object, _| cells::text_or(&object["handler"], "")),
+    Column::text("Handler", "The name of the runtime handler.", |object, _| cells::text_or(&object["handler"], "")),
     Column::AGE,
 ];
 

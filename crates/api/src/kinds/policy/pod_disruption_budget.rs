@@ -25,13 +25,13 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Min Available", "How many of its pods must be there.", |object, _| {
+    Column::text("Min Available", "The minimum number of available pods.", |object, _| {
         cells::text_or(&object["spec"]["minAvailable"], "N/A")
     }),
-    Column::text("Max Unavailable", "How many of its pods may be missing.", |object, _| {
+    Column::text("Max Unavailable", "The maximum number of unavailable pods.", |object, _| {
         cells::text_or(&object["spec"]["maxUnavailable"], "N/A")
     }),
-    Column::integer("Allowed Disruptions", "How many pods may be evicted now.", |object| {
+    Column::integer("Allowed Disruptions", "The number of evictions allowed now.", |object| {
         number(&object["status"], "disruptionsAllowed")
     }),
     Column::AGE,

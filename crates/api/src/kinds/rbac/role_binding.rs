@@ -26,7 +26,7 @@ pub const CLUSTER_STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Role", "The role that is given.", |object, _| cells::reference(&object["roleRef"])),
+    Column::text("Role", "The granted role.", |object, _| cells::reference(&object["roleRef"])),
     Column::AGE,
     Column::text("Users", "The users that are bound.", |object, _| subjects_cell(object, "User")).wide(),
     Column::text("Groups", "The groups that are bound.", |object, _| subjects_cell(object, "Group")).wide(),

@@ -20,12 +20,12 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Value", "The priority of its pods; the highest go first.", |object| number(object, "value")),
-    Column::text("Global-Default", "Whether pods that name no class are of this one.", |object, _| {
+    Column::integer("Value", "The pod priority; higher is scheduled first.", |object| number(object, "value")),
+    Column::text("Global-Default", "Whether this is the default class for pods.", |object, _| {
         cells::flag(&object["globalDefault"])
     }),
     Column::AGE,
-    Column::text("PreemptionPolicy", "Whether its pods may drive others out.", |object, _| {
+    Column::text("PreemptionPolicy", "Whether pods may preempt other pods.", |object, _| {
         cells::text_or(&object["preemptionPolicy"], "")
     }),
 ];

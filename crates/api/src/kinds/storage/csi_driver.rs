@@ -24,10 +24,10 @@ const COLUMNS: &[Column] = &[
         "Whether its volumes are attached to a node before they are mounted.",
         |object, _| cells::flag(&object["spec"]["attachRequired"]),
     ),
-    Column::text("PodInfoOnMount", "Whether the driver is told of the pod it mounts for.", |object, _| {
+    Column::text("PodInfoOnMount", "Whether the driver receives pod information on mount.", |object, _| {
         cells::flag(&object["spec"]["podInfoOnMount"])
     }),
-    Column::text("StorageCapacity", "Whether the scheduler is told how much room there is.", |object, _| {
+    Column::text("StorageCapacity", "Whether scheduling considers storage capacity.", |object, _| {
         cells::flag(&object["spec"]["storageCapacity"])
     }),
     Column::AGE,

@@ -20,7 +20,9 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Drivers", "How many drivers the node has.", |object| cells::count(&object["spec"]["drivers"])),
+    Column::integer("Drivers", "The number of CSI drivers on the node.", |object| {
+        cells::count(&object["spec"]["drivers"])
+    }),
     Column::AGE,
 ];
 

@@ -22,16 +22,16 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Provisioner", "The driver that makes its volumes.", |object, _| {
+    Column::text("Provisioner", "The driver that provisions volumes.", |object, _| {
         cells::text_or(&object["provisioner"], "")
     }),
-    Column::text("ReclaimPolicy", "What becomes of its volumes when their claims are gone.", |object, _| {
+    Column::text("ReclaimPolicy", "The policy for volumes whose claim is deleted.", |object, _| {
         cells::text_or(&object["reclaimPolicy"], "Delete")
     }),
     Column::text("VolumeBindingMode", "When a claim is bound: at once, or when a pod needs it.", |object, _| {
         cells::text_or(&object["volumeBindingMode"], "Immediate")
     }),
-    Column::text("AllowVolumeExpansion", "Whether its volumes may grow.", |object, _| {
+    Column::text("AllowVolumeExpansion", "Whether volumes can be expanded.", |object, _| {
         cells::flag(&object["allowVolumeExpansion"])
     }),
     Column::AGE,

@@ -27,13 +27,15 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Attacher", "The driver that attaches it.", |object, _| {
+    Column::text("Attacher", "The driver that attaches the volume.", |object, _| {
         cells::text_or(&object["spec"]["attacher"], "")
     }),
-    Column::text("PV", "The volume that is attached.", |object, _| {
+    Column::text("PV", "The PersistentVolume to attach.", |object, _| {
         cells::text_or(&object["spec"]["source"]["persistentVolumeName"], "")
     }),
-    Column::text("Node", "The node where it is.", |object, _| cells::text_or(&object["spec"]["nodeName"], "")),
+    Column::text("Node", "The node to attach the volume to.", |object, _| {
+        cells::text_or(&object["spec"]["nodeName"], "")
+    }),
     Column::text("Attached", "Whether the volume is attached.", |object, _| cells::flag(&object["status"]["attached"])),
     Column::AGE,
 ];

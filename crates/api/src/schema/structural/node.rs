@@ -77,7 +77,7 @@ pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> SchemaNode 
 fn parse_node(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize) -> SchemaNode {
     let mut node = SchemaNode::default();
     if depth > DEPTH_MAX {
-        errors.forbidden(path, &format!("schemas may be nested {DEPTH_MAX} deep"));
+        errors.forbidden(path, &format!("schemas may be nested at most {DEPTH_MAX} levels deep"));
         return node;
     }
     let flag = |name: &str| source[name].as_bool().unwrap_or(false);

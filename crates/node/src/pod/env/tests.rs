@@ -75,7 +75,7 @@ fn missing_sources_are_errors() {
             "couldn't find key z in secret d/s",
         ),
         (json!([{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "spec.secrets"}}}]), "unsupported fieldPath"),
-        (json!([{"name": "A", "valueFrom": {}}]), "names no source"),
+        (json!([{"name": "A", "valueFrom": {}}]), "has no source"),
     ];
     for (env, expected) in table {
         let error = variables(json!({}), json!({"name": "c", "env": env})).expect_err("missing");

@@ -41,6 +41,6 @@ pub(crate) fn validate(conversion: &Value, errors: &mut FieldErrors) {
     }
     // Conversion webhooks are not implemented, so even a valid configuration is rejected.
     if errors.causes.len() == before {
-        errors.forbidden(format!("{PATH}.strategy"), "conversion by webhook is not offered by this server yet");
+        errors.forbidden(format!("{PATH}.strategy"), "conversion by webhook is not supported by this server yet");
     }
 }

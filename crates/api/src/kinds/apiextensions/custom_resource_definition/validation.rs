@@ -52,7 +52,7 @@ fn validate_object_name(value: &Value, errors: &mut FieldErrors) {
     }
     let resource = qualified(group, plural);
     if RESERVED.contains(&resource.as_str()) || builtin().iter().any(|kind| *kind.resource == *resource) {
-        errors.forbidden("metadata.name", "this name is the cluster's own");
+        errors.forbidden("metadata.name", "this name is reserved for a built-in resource");
     }
 }
 

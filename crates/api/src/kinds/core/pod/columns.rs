@@ -9,19 +9,22 @@ use serde_json::Value;
 
 pub(crate) const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Ready", "How many are ready.", |pod, now| summarize(pod, now).ready),
-    Column::text("Status", "What state it is in.", |pod, now| summarize(pod, now).status),
-    Column::text("Restarts", "How often its containers were started again, and when last.", |pod, now| {
+    Column::text("Ready", "The number of ready containers.", |pod, now| summarize(pod, now).ready),
+    Column::text("Status", "The status of the pod.", |pod, now| summarize(pod, now).status),
+    Column::text("Restarts", "The number of container restarts, and the time since the last one.", |pod, now| {
         summarize(pod, now).restarts
     }),
     Column::AGE,
     Column::text("IP", "The address of the pod.", |pod, _| cells::text_or(&pod["status"]["podIP"], "<none>")).wide(),
-    Column::text("Node", "The node where it is.", |pod, _| cells::text_or(&pod["spec"]["nodeName"], "<none>")).wide(),
-    Column::text("Nominated Node", "The node where room is being made for it.", |pod, _| {
+    Column::text("Node", "The node that the pod is bound to.", |pod, _| {
+        cells::text_or(&pod["spec"]["nodeName"], "<none>")
+    })
+    .wide(),
+    Column::text("Nominated Node", "The node that preemption chose for the pod.", |pod, _| {
         cells::text_or(&pod["status"]["nominatedNodeName"], "<none>")
     })
     .wide(),
-    Column::text("Readiness Gates", "How many of the conditions that others set are met, of how many.", |pod, _| {
+    Column::text("Readiness Gates", "The number of readiness gates that are met, and their total.", |pod, _| {
         readiness_gates_cell(pod)
     })
     .wide(),
