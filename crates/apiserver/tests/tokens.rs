@@ -281,7 +281,7 @@ async fn a_bootstrap_token_proves_its_machine() {
     // Clients may not write join token Secrets.
     let join = secret("gggggg", json!({"secret-hash": "x", "role": "member"})).to_string();
     let refused = ask(&server, "POST", secrets, &[], join).await;
-    assert!(refused.code == 422 && refused.body.contains("`rutter token` makes one"), "{}", refused.body);
+    assert!(refused.code == 422 && refused.body.contains("use `rutter token`"), "{}", refused.body);
 }
 
 #[tokio::test]

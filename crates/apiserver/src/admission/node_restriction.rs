@@ -52,7 +52,7 @@ fn check_create(request: &AdmissionRequest<'_>, node: &str, new: &Value) -> Resu
     let name = request.name;
     Ok(match &*request.kind.resource {
         "nodes" if request.user.extra.contains_key(AGENT) => {
-            Some("a Rutter agent cannot create its Node through the API; join with a token".into())
+            Some("a Rutter agent cannot create its Node through the API; it must register with a join token".into())
         }
         "nodes" => check_new_node(node, name, new).or_else(|| check_addresses(request, &Value::Null, new)),
         "pods" => pods::check_create(request.cluster, node, new)?,
