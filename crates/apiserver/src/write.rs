@@ -19,7 +19,7 @@ use crate::authorization::{attributes, authorize};
 use crate::encoding::decode::{self, Decoded};
 use crate::encoding::negotiation::PatchType;
 use crate::http::request::Response;
-use crate::limits::WRITE_ATTEMPTS;
+use crate::limits::{DRAW_ATTEMPTS, WRITE_ATTEMPTS};
 use crate::read::consistency;
 use crate::request::options::{DeleteOptions, WriteOptions, write_options};
 use crate::request::resource::{MODIFIED, ResourceRequest};
@@ -49,7 +49,15 @@ pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
         return Err(Status::new(500, "", "resourceVersion should not be set on objects to be created"));
     }
     metadata::set_namespace(request, &mut object)?;
-    let (written, create_warnings) = create_object(request, &options, object).await?;
+    let mut retries = if metadata::needs_generated_name(&object) { DRAW_ATTEMPTS - 1 } else { 0 };
+    let (written, create_warnings) = loop {
+        let attempt = if retries > 0 { object.clone() } else { object.take() };
+        match create_object(request, &options, attempt).await {
+            // The generated name is in use. All steps run again, because some of them depend on the name.
+            Err(status) if status.reason == "AlreadyExists" && retries > 0 => retries -= 1,
+            result => break result?,
+        }
+    };
     warnings.extend(create_warnings);
     Ok(written.respond(request, 201)?.warn(&warnings))
 }
@@ -74,13 +82,12 @@ async fn create_object(
         managed_fields::update(request, None, &mut object, options);
     }
     admission.mutate(&mut object)?;
+    if metadata::needs_generated_name(&object) {
+        metadata::generate_name(&mut object);
+    }
     admission.run(strategy.prepare, &mut object)?;
     // This is not part of the Secret's strategy, because the signing key never enters `api`.
     let hide_token = token_secret::prepare(request, &view, &mut object);
-    let generated_name = metadata::needs_generated_name(&object);
-    if generated_name {
-        metadata::generate_name(&mut object);
-    }
 
     validation::create(kind, &object)?;
     let mut warnings = admission.validate(&object)?;
@@ -88,13 +95,13 @@ async fn create_object(
     warnings.extend(unimplemented::warnings(kind, &object));
 
     if options.dry_run {
-        commit::create_dry_run(request, &view, &mut object, generated_name)?;
+        commit::create_dry_run(request, &view, &mut object)?;
         if hide_token {
             token_secret::hide_token(&mut object);
         }
         return Ok((Written::NotStored(object), warnings));
     }
-    let stored = commit::create(request, &view, object, generated_name).await?;
+    let stored = commit::create(request, &view, object).await?;
     Ok((Written::Stored(if hide_token { token_secret::without_token(&stored)? } else { stored }), warnings))
 }
 

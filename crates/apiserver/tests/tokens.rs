@@ -339,3 +339,20 @@ async fn the_body_is_read_after_token_authentication() {
     }
     https.server.stop().await;
 }
+
+#[tokio::test]
+async fn the_rules_for_token_secrets_see_a_generated_name() {
+    let server = standalone().await;
+    let forged = json!({"metadata": {"generateName": "bootstrap-token-a"}, "stringData": {"secret-hash": "x"}});
+    let refused = ask(&server, "POST", "/api/v1/namespaces/kube-system/secrets", &[], forged.to_string()).await;
+    assert_eq!(refused.code, 422, "only the cluster writes join tokens: {refused:?}");
+
+    let secrets = "/api/v1/namespaces/default/secrets";
+    let metadata = json!({"generateName": "old-", "annotations": {"kubernetes.io/service-account.name": "default"}});
+    let created =
+        made(&server, secrets, json!({"metadata": metadata, "type": "kubernetes.io/service-account-token"})).await;
+    let name = created["metadata"]["name"].as_str().expect("a name");
+    let secret = ask(&server, "GET", &format!("{secrets}/{name}"), &[], "").await.json();
+    let token = STANDARD.decode(secret["data"]["token"].as_str().expect("a token")).expect("base64");
+    assert!(who(&server, &String::from_utf8_lossy(&token)).await.is_ok(), "the token names its Secret");
+}

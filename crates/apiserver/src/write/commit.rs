@@ -47,32 +47,18 @@ impl Written {
     }
 }
 
-/// Stores a new object. If its name was generated and is in use, generates another.
+/// Stores a new object.
 pub(super) async fn create(
     request: &ResourceRequest,
     view: &Arc<View>,
     mut value: Value,
-    generated_name: bool,
 ) -> Result<Arc<Object>, Status> {
-    for attempt in 1..=if generated_name { DRAW_ATTEMPTS } else { 1 } {
-        if attempt > 1 {
-            metadata::generate_name(&mut value);
-        }
-        if let Some(stored) = try_create(request, view.clone(), &mut value).await? {
-            return Ok(stored);
-        }
-    }
-    Err(already_exists(request, &value))
+    try_create(request, view.clone(), &mut value).await?.ok_or_else(|| already_exists(request, &value))
 }
 
 /// Makes the checks of `create` on one view and stores nothing.
-pub(super) fn create_dry_run(
-    request: &ResourceRequest,
-    view: &View,
-    value: &mut Value,
-    generated_name: bool,
-) -> Result<(), Status> {
-    if !generated_name && view.get_key(&request.key(metadata::text(value, "name"))).is_some() {
+pub(super) fn create_dry_run(request: &ResourceRequest, view: &View, value: &mut Value) -> Result<(), Status> {
+    if view.get_key(&request.key(metadata::text(value, "name"))).is_some() {
         return Err(already_exists(request, value));
     }
     allocate(&AdmissionChain::new(request, view, true, None), value)?;

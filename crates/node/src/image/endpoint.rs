@@ -52,7 +52,9 @@ impl RegistryEndpoint {
         let own = |endpoint: &Self| endpoint.origin.split_once("://").is_some_and(|(_, host)| host == address);
         if !found.iter().any(own) {
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-            let here = host == "localhost" || host == "[::1]" || host.starts_with("127.");
+            let here = host == "localhost"
+                || host == "[::1]"
+                || host.parse::<std::net::Ipv4Addr>().is_ok_and(|ip| ip.is_loopback());
             let origin = format!("{}://{address}", if here { "http" } else { "https" });
             found.push(Self { registry: registry.into(), origin, project: String::new() });
         }
@@ -84,6 +86,8 @@ mod tests {
             ["https://mirror.corp hub/a/b", "http://10.0.0.7:5000 a/b", "https://registry-1.docker.io a/b"]
         );
         assert_eq!(addresses("reg.corp"), ["http://reg.corp a/b"], "plain HTTP where a setting says so");
+        assert_eq!(addresses("127.0.0.2:5000"), ["http://127.0.0.2:5000 a/b"]);
+        assert_eq!(addresses("127.example.com"), ["https://127.example.com a/b"], "a name is no loopback address");
         assert_eq!(addresses("quay.io"), ["https://quay.io a/b"]);
         assert_eq!(addresses("localhost:5000"), ["http://localhost:5000 a/b"]);
         assert_eq!(settings[0].to_string().parse().as_ref(), Ok(&settings[0]), "another process is given the same");
