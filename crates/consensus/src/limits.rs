@@ -30,11 +30,9 @@ pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
 
 /// Interval of the leader's heartbeats, in milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 50;
-/// A follower that has acknowledged an append this recently gets no heartbeat, milliseconds.
-pub(crate) const HEARTBEAT_SKIP_MS: u64 = 40;
-/// A follower that hears nothing for the greater of these, and then for a time between them, stands for election, milliseconds.
-/// With one round of pre-vote, one of votes and one blank entry, writing goes on again within 500 ms.
-pub(crate) const ELECTION_MS: (u64, u64) = (120, 220);
+/// Bounds of the election timeout, in milliseconds. A follower starts an election when it has heard no leader for the
+/// upper bound plus a random time between the bounds. Writes resume within 500 ms unless the first vote is split.
+pub(crate) const ELECTION_MS: (u64, u64) = (100, 180);
 /// Entries in one append to a follower.
 pub(crate) const APPEND_ENTRIES_MAX: u64 = 512;
 /// Appends in flight to one follower.

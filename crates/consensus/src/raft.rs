@@ -14,8 +14,7 @@ use crate::divergence;
 use crate::divergence::marker;
 use crate::history::entries::{LogLine, lines};
 use crate::limits::{
-    APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, HEARTBEAT_SKIP_MS, MEMBERSHIP_WAIT_MAX, RETRY_PAUSE,
-    SNAPSHOT_CHUNK_WAIT_MAX,
+    APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, MEMBERSHIP_WAIT_MAX, RETRY_PAUSE, SNAPSHOT_CHUNK_WAIT_MAX,
 };
 use crate::membership::{ChangeError, MembershipEntry, change, members_of};
 use crate::raft::log_storage::LogStorage;
@@ -137,7 +136,6 @@ pub(crate) fn config(tuning: &Tuning) -> Config {
     Config {
         cluster_name: "rutter".into(),
         heartbeat_interval: HEARTBEAT_MS,
-        heartbeat_min_interval: Some(HEARTBEAT_SKIP_MS),
         election_timeout_min: ELECTION_MS.0,
         election_timeout_max: ELECTION_MS.1,
         max_payload_entries: APPEND_ENTRIES_MAX,
