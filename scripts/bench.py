@@ -197,6 +197,7 @@ def simulation_rows():
         ("all faults, 10 nodes", ["--scenario", storm, "--runs", "6"], 60),
         ("the standard scenario, 3 nodes", ["--runs", "20"], None),
         ("mostly idle, 100 nodes", ["--scenario", quiet, "--nodes", "100", "--for", "1m", "--runs", "1"], None),
+        ("mostly idle, 1,000 nodes", ["--scenario", quiet, "--nodes", "1000", "--for", "1m", "--runs", "1"], None),
     ]
     for name, arguments, wanted in kinds:
         seconds, runs, steps, cpu = simulated(*arguments)
@@ -232,7 +233,7 @@ def main():
     text += table(["server", *COLUMNS[:-1]], dns_rows())
     text += "## Between pods of two hosts\n\nOne stream of 400 MB, then echoes of one byte, through the tunnel; the hosts are network namespaces on one switch.\n\n"
     text += table(["between", "MB/s", "echo p50 us", "echo p99 us"], network_rows())
-    text += "## Simulated clusters, one core\n\n`rutter simulate`: see [simulation.md](simulation.md). A simulated cluster of 1,000 nodes is not measured, because it does not finish at present: [profile.md](profile.md) says why.\n\n" + simulation()
+    text += "## Simulated clusters, one core\n\n`rutter simulate`: see [simulation.md](simulation.md).\n\n" + simulation()
     with open(PAGE, "w") as page:
         page.write(text)
     print(f"wrote {PAGE}")

@@ -5,7 +5,7 @@
 //! A kind's file never calls this file.
 pub mod conditions;
 pub mod custom;
-pub(crate) mod defaults;
+pub(crate) mod field_setters;
 mod names;
 pub mod registry;
 pub mod selectable_fields;
@@ -204,9 +204,9 @@ pub fn strategy_of(resource: &str) -> &'static Strategy {
 pub fn default(kind: &Kind, object: &mut Value) {
     let strategy = strategy(kind);
     if !kind.custom() && kind.subresource("status").is_some() {
-        let status = defaults::object_mut(object, "status");
+        let status = field_setters::object_mut(object, "status");
         if let Value::Object(fields) = (strategy.default_status)(kind) {
-            fields.into_iter().for_each(|(field, value)| defaults::set(status, &field, value));
+            fields.into_iter().for_each(|(field, value)| field_setters::set(status, &field, value));
         }
     }
     (strategy.default)(kind, object);

@@ -3,7 +3,6 @@
 mod exec;
 mod exec_spdy;
 mod exec_websocket;
-mod links;
 mod log;
 mod node_frames;
 mod node_proxy;
@@ -13,6 +12,7 @@ mod pod_target;
 mod port_forward_spdy;
 mod port_forward_websocket;
 mod proxy;
+mod proxy_html;
 mod spdy;
 mod spdy_transport;
 mod tls;

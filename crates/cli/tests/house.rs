@@ -1,10 +1,9 @@
-//! The house checks itself: who imports whom, what a thinker may have, no circle of files, first lines, lengths.
-//! A rule that no test keeps is a wish.
+//! Checks the rules of the codebase: layers of crates, purity, import cycles, sizes of files and folders, and vocabulary.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Crate, and the crates of ours that it may import. Imports only fall.
+/// Each crate, and the lower crates that it may import.
 const MAY_IMPORT: [(&str, &[&str]); 12] = [
     ("api", &[]),
     ("rt", &[]),
@@ -23,8 +22,8 @@ const MAY_IMPORT: [(&str, &[&str]); 12] = [
     ("cli", &["api", "rt", "store", "link", "control", "node", "simulation"]),
 ];
 
-/// What a thinker may depend on beside ours: nothing here reads a clock, a random number, a file or a socket.
-const THINKERS_MAY: [(&str, &[&str]); 4] = [
+/// The libraries that each pure crate may use. None of them reads a clock, a random number, a file or a socket.
+const PURE_CRATES: [(&str, &[&str]); 4] = [
     (
         "api",
         &["serde", "serde_json", "serde-saphyr", "json-patch", "regex", "rkyv", "prost", "bytes", "blake3", "jiff"],
@@ -34,8 +33,8 @@ const THINKERS_MAY: [(&str, &[&str]); 4] = [
     ("controllers", &["serde", "serde_json", "blake3"]),
 ];
 
-/// A dependency that reaches the world, and the one crate that imports it.
-const ONE_ROOM: [(&str, &[&str]); 8] = [
+/// Each library that does I/O, and the one crate that imports it.
+const LIBRARY_OWNERS: [(&str, &[&str]); 8] = [
     ("openraft", &["consensus"]),
     ("rocksdb", &["store"]),
     ("quinn", &["link"]),
@@ -47,7 +46,7 @@ const ONE_ROOM: [(&str, &[&str]); 8] = [
 ];
 
 const FILE_LINES_MAX: usize = 800;
-const NAMES_THAT_SAY_NOTHING: [&str; 6] = ["util", "utils", "common", "helper", "helpers", "misc"];
+const VAGUE_NAMES: [&str; 6] = ["util", "utils", "common", "helper", "helpers", "misc"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("crates/cli lies two below the root").to_owned()
@@ -103,7 +102,7 @@ fn all_sources() -> Vec<PathBuf> {
 }
 
 #[test]
-fn imports_only_fall() {
+fn crates_import_only_lower_layers() {
     let ours: BTreeSet<&str> = MAY_IMPORT.iter().map(|(name, _)| *name).collect();
     let there: BTreeSet<String> = fs::read_dir(root().join("crates"))
         .expect("crates can be read")
@@ -121,21 +120,21 @@ fn imports_only_fall() {
 }
 
 #[test]
-fn thinkers_have_nothing_that_touches() {
-    for (name, may) in THINKERS_MAY {
+fn pure_crates_do_no_io() {
+    for (name, may) in PURE_CRATES {
         for dependency in dependencies(name) {
             let ours = MAY_IMPORT.iter().any(|(own, _)| *own == dependency);
-            assert!(ours || may.contains(&dependency.as_str()), "{name} thinks: it must not depend on {dependency}");
+            assert!(ours || may.contains(&dependency.as_str()), "{name} is pure: it must not depend on {dependency}");
         }
         for path in sources(&root().join("crates").join(name).join("src")) {
-            // An exam is a test suite: its implementations are tried as the world tries them.
-            let lawful = name == "store"
+            // The disk's contract test needs real threads.
+            let allowed = name == "store"
                 && (path.ends_with("disk/real.rs") || path.ends_with("disk/contract_tests.rs"))
                 || path.ends_with("tests.rs")
                 || path.components().any(|c| c.as_os_str() == "checkpoint");
             for banned in ["std::fs", "std::net", "std::process", "std::env", "std::thread"] {
                 let code = code_of(&read(&path));
-                assert!(lawful || !code.contains(banned), "{}: a thinker must not name {banned}", path.display());
+                assert!(allowed || !code.contains(banned), "{}: a pure crate must not use {banned}", path.display());
             }
         }
     }
@@ -149,7 +148,7 @@ fn every_dependency_has_a_reason_and_is_used() {
         let reason = line.split_once(" # ").map(|(_, reason)| reason.trim());
         assert!(
             line.contains("path = ") || reason.is_some_and(|reason| !reason.is_empty()),
-            "{name}: why is it let in? ({line})"
+            "{name}: add a comment with the reason for this dependency ({line})"
         );
     }
     for (name, _) in MAY_IMPORT {
@@ -172,12 +171,12 @@ fn names(code: &str, word: &str) -> bool {
 }
 
 #[test]
-fn one_tool_one_room() {
-    for (tool, rooms) in ONE_ROOM {
+fn each_io_library_has_one_crate() {
+    for (tool, owners) in LIBRARY_OWNERS {
         for (name, _) in MAY_IMPORT {
             assert!(
-                !dependencies(name).contains(tool) || rooms.contains(&name),
-                "{tool} belongs to {rooms:?}, not {name}"
+                !dependencies(name).contains(tool) || owners.contains(&name),
+                "{tool} belongs to {owners:?}, not {name}"
             );
         }
     }
@@ -187,19 +186,21 @@ fn one_tool_one_room() {
 fn every_file_says_what_it_is_for() {
     for path in all_sources() {
         let text = read(&path);
-        assert!(text.starts_with("//!"), "{}: the first line must say what the room is for (//!)", path.display());
+        assert!(text.starts_with("//!"), "{}: the first line must say what the module does (//!)", path.display());
         let lines = text.lines().count();
         assert!(lines <= FILE_LINES_MAX, "{}: {lines} lines, at most {FILE_LINES_MAX}", path.display());
         let name = path.file_stem().expect("a source has a name").to_string_lossy();
-        assert!(!NAMES_THAT_SAY_NOTHING.contains(&&*name), "{}: a name that says nothing", path.display());
+        assert!(!VAGUE_NAMES.contains(&&*name), "{}: the name must say what the file contains", path.display());
     }
 }
 
-/// The text without comments, string contents and inline test modules (those may look at anything).
+/// The text without comments and without its inline test module.
 fn code_of(text: &str) -> String {
     let mut code = String::new();
-    for line in text.lines() {
-        if line.starts_with("#[cfg(test)]") || line.starts_with("#[cfg(all(test") {
+    let mut lines = text.lines().peekable();
+    while let Some(line) = lines.next() {
+        let test_only = line.starts_with("#[cfg(test)]") || line.starts_with("#[cfg(all(test");
+        if test_only && lines.peek().is_some_and(|next| names(next, "mod") && next.ends_with('{')) {
             break;
         }
         code.push_str(line.split("//").next().unwrap_or_default());
@@ -288,8 +289,8 @@ fn braces(text: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn no_circle_of_files_inside_a_crate() {
-    let mut circles = Vec::new();
+fn no_cycle_of_files_inside_a_crate() {
+    let mut cycles = Vec::new();
     for (name, _) in MAY_IMPORT {
         let src = root().join("crates").join(name).join("src");
         let files: Vec<_> = sources(&src).into_iter().filter(|path| !path.ends_with("tests.rs")).collect();
@@ -299,16 +300,16 @@ fn no_circle_of_files_inside_a_crate() {
             let module = module_of(path, &src);
             edges.entry(module.clone()).or_default().extend(named(&code_of(&read(path)), &module, &modules));
         }
-        circles.extend(circle(&edges).map(|circle| {
-            let names: Vec<String> = circle.iter().map(|module| module.join("::")).collect();
+        cycles.extend(cycle(&edges).map(|cycle| {
+            let names: Vec<String> = cycle.iter().map(|module| module.join("::")).collect();
             format!("{name}: {}", names.join(" -> "))
         }));
     }
-    assert!(circles.is_empty(), "circles of files:\n{}", circles.join("\n"));
+    assert!(cycles.is_empty(), "cycles of files:\n{}", cycles.join("\n"));
 }
 
-/// A circle, if there is one: modules that reach themselves.
-fn circle(edges: &BTreeMap<Vec<String>, BTreeSet<Vec<String>>>) -> Option<Vec<Vec<String>>> {
+/// Returns a cycle of imports, if there is one.
+fn cycle(edges: &BTreeMap<Vec<String>, BTreeSet<Vec<String>>>) -> Option<Vec<Vec<String>>> {
     fn walk(
         at: &Vec<String>,
         edges: &BTreeMap<Vec<String>, BTreeSet<Vec<String>>>,
@@ -331,26 +332,26 @@ fn circle(edges: &BTreeMap<Vec<String>, BTreeSet<Vec<String>>>) -> Option<Vec<Ve
 }
 
 #[test]
-fn the_circle_finder_finds_a_circle() {
+fn the_cycle_finder_finds_a_cycle() {
     let module = |name: &str| vec![name.to_owned()];
     let modules: BTreeSet<_> = ["a", "b", "c"].into_iter().map(module).collect();
     let text = |code: &str, of: &str| named(code, &module(of), &modules);
     assert_eq!(text("use crate::{b::X, c};", "a"), [module("b"), module("c")].into());
     assert_eq!(text("use super::a::Y;", "b"), [module("a")].into());
     let edges = [(module("a"), [module("b")].into()), (module("b"), [module("a")].into())].into();
-    assert!(circle(&edges).is_some());
+    assert!(cycle(&edges).is_some());
 }
 
 #[test]
 fn the_project_speaks_only_of_itself() {
     let here = root().canonicalize().expect("the clone is there");
     let mut words = vec!["TODO".to_owned(), "FIXME".to_owned()];
-    // Where this clone lies is no business of its texts. A clone in a directory like `/src` says nothing by its name.
+    // No text may name the clone's path. A short path such as `/src` could match by chance, so it is not checked.
     words.extend((here.components().count() > 2).then(|| format!("{}/", here.display())));
     let mut texts = all_sources();
     texts.extend(["README.md", "ARCHITECTURE.md", "Makefile"].map(|name| root().join(name)));
     for directory in ["docs", "scripts", ".ci"] {
-        let entries = fs::read_dir(root().join(directory)).expect("a directory of the house");
+        let entries = fs::read_dir(root().join(directory)).expect("the directory exists");
         texts.extend(entries.map(|entry| entry.expect("an entry").path()).filter(|path| path.is_file()));
     }
     for path in texts.into_iter().filter(|path| !path.ends_with("house.rs")) {
@@ -360,4 +361,148 @@ fn the_project_speaks_only_of_itself() {
             }
         }
     }
+}
+
+/// Returns `file:line` for each line of production code in `crates` that satisfies `matches`.
+fn code_lines(crates: &[&str], matches: impl Fn(&str) -> bool) -> Vec<String> {
+    let files = crates.iter().flat_map(|name| sources(&root().join("crates").join(name).join("src")));
+    let mut found = Vec::new();
+    for path in files.filter(|path| !relative(path).contains("tests")) {
+        let code = code_of(&read(&path));
+        let lines = (1..).zip(code.lines()).filter(|(_, line)| matches(line));
+        found.extend(lines.map(|(number, _)| format!("{}:{number}", relative(&path))));
+    }
+    found
+}
+
+fn relative(path: &Path) -> String {
+    path.strip_prefix(root().join("crates")).unwrap_or(path).display().to_string()
+}
+
+fn assert_none(found: &[String], rule: &str) {
+    assert!(found.is_empty(), "{rule}:\n{}", found.join("\n"));
+}
+
+#[test]
+fn pure_crates_have_no_global_mutable_state() {
+    let mutable =
+        |line: &str| ["Mutex", "RwLock", "Atomic", "Cell", "static mut "].iter().any(|word| line.contains(word));
+    let global = |line: &str| line.split_whitespace().take(2).any(|word| word == "static");
+    let mut found = code_lines(&PURE_CRATES.map(|(name, _)| name), |line| {
+        line.contains("thread_local!") || global(line) && mutable(line)
+    });
+    // Release builds do not compile this state.
+    found.retain(|place| !place.starts_with("api/src/injected_bugs.rs"));
+    assert_none(&found, "let the caller own this state and pass it in");
+}
+
+#[test]
+fn shared_knowledge_has_one_implementation() {
+    let references = code_lines(&["apiserver", "control", "controllers", "scheduler"], |line| {
+        ["imagePullSecrets", "secretKeyRef", "configMapKeyRef"].iter().any(|field| line.contains(field))
+    });
+    assert_none(&references, "use api::kinds::core::pod::references");
+    let mut folds = code_lines(&["store", "consensus", "control", "cli"], |line| {
+        line.contains("apply::") && names(line.split_once("apply::").unwrap_or_default().1, "apply")
+    });
+    // This benchmark builds a state from commands that are in no log.
+    folds.retain(|place| !place.starts_with("cli/src/bench/"));
+    assert_none(&folds, "use store::apply::apply_entry");
+}
+
+/// The most modules that a crate's `lib.rs` may declare. Put a new module into the folder of its subject.
+const MODULES_MAX: [(&str, usize); 6] =
+    [("api", 35), ("apiserver", 20), ("consensus", 15), ("simulation", 16), ("control", 22), ("scheduler", 8)];
+
+#[test]
+fn crates_have_few_top_level_modules() {
+    for (name, most) in MODULES_MAX {
+        let lib = read(&root().join("crates").join(name).join("src/lib.rs"));
+        let modules = lib.lines().filter(|line| names(line, "mod") && line.ends_with(';')).count();
+        assert!(modules <= most, "{name} declares {modules} modules, at most {most}");
+    }
+}
+
+#[test]
+fn no_two_types_of_a_crate_have_the_same_name() {
+    let mut found = Vec::new();
+    for (name, _) in MAY_IMPORT {
+        let mut files: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for path in sources(&root().join("crates").join(name).join("src")) {
+            for line in code_of(&read(&path)).lines().filter(|line| !line.starts_with(' ')) {
+                let mut words = line.split([' ', '<', ';', ':']).skip_while(|word| word.starts_with("pub"));
+                if let (Some("struct" | "enum" | "trait"), Some(rest)) = (words.next(), words.next())
+                    && !relative(&path).contains("tests")
+                {
+                    let type_name = rest.split('(').next().unwrap_or(rest);
+                    files.entry(type_name.to_owned()).or_default().insert(relative(&path));
+                }
+            }
+        }
+        found.extend(
+            files.iter().filter(|(_, files)| files.len() > 1).map(|(name, files)| format!("{name}: {files:?}")),
+        );
+    }
+    assert_none(&found, "a search for a type's name must find one definition");
+}
+
+/// Words that a reader who knows Kubernetes, Raft and QUIC would not understand, each with its replacement.
+const JARGON: [(&str, &str); 16] = [
+    ("room", "crate, module, state or capacity"),
+    ("desk", "pending commands"),
+    ("seat", "pending command"),
+    ("parcel", "snapshot"),
+    ("shelf", "snapshot store"),
+    ("door", "entry point or server"),
+    ("town", "fake cluster"),
+    ("trail", "request context"),
+    ("knock", "incoming session"),
+    ("careless", "injected bug"),
+    ("planted", "injected"),
+    ("thinker", "pure crate"),
+    ("decider", "controller"),
+    ("twin", "simulated implementation"),
+    ("exam", "contract test"),
+    ("whoever", "the client, the caller or the controller"),
+];
+
+fn documents() -> Vec<PathBuf> {
+    let docs = fs::read_dir(root().join("docs")).expect("docs exists").flatten().map(|entry| entry.path());
+    docs.chain(["README.md", "ARCHITECTURE.md"].map(|name| root().join(name))).collect()
+}
+
+#[test]
+fn code_and_documents_use_standard_words() {
+    let mut found = Vec::new();
+    for path in all_sources().into_iter().chain(documents()).filter(|path| !path.ends_with("house.rs")) {
+        for (number, line) in (1..).zip(read(&path).to_ascii_lowercase().lines()) {
+            // Scenario files and reports keep the value `twin` for simulated sessions.
+            let line = ["sessions twin", "\"twin\"", "`twin`"]
+                .iter()
+                .fold(line.to_owned(), |line, kept| line.replace(kept, ""));
+            for word in line.split(|c: char| !c.is_ascii_alphabetic()) {
+                let singular = word.strip_suffix('s').unwrap_or(word);
+                let jargon = JARGON.iter().find(|(jargon, _)| *jargon == word || *jargon == singular);
+                found.extend(jargon.map(|(_, better)| format!("{}:{number}: `{word}`, say {better}", relative(&path))));
+            }
+        }
+    }
+    assert_none(&found, "use the standard word");
+}
+
+#[test]
+fn every_source_file_that_a_text_names_exists() {
+    let files: Vec<String> = all_sources().iter().map(|path| format!("/crates/{}", relative(path))).collect();
+    let mut found = Vec::new();
+    for path in all_sources().into_iter().chain(documents()).filter(|path| !path.ends_with("house.rs")) {
+        let text = read(&path);
+        let is_path =
+            |name: &&str| name.ends_with(".rs") && name.chars().all(|c| c.is_ascii_alphanumeric() || "_/.".contains(c));
+        for name in text.split('`').filter(is_path) {
+            if !files.iter().any(|file| file.ends_with(&format!("/{name}"))) && !root().join(name).exists() {
+                found.push(format!("{}: {name}", relative(&path)));
+            }
+        }
+    }
+    assert_none(&found, "no such file");
 }

@@ -5,7 +5,7 @@ mod liveness;
 mod report;
 mod routes;
 mod sessions;
-mod streams;
+mod stream_relay;
 mod tokens;
 mod updates;
 mod validation;

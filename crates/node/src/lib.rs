@@ -10,7 +10,7 @@ pub mod network;
 mod nft;
 pub mod pod;
 pub mod runtime;
-pub mod service;
+pub mod service_proxy;
 pub mod shim;
 pub mod streams;
 pub mod volume;

@@ -2,6 +2,7 @@
 //! records their exit codes, and it outlives the agent. It is single-threaded because it forks, and never talks to the
 //! cluster.
 mod child;
+mod connection;
 mod console;
 mod device_filter;
 mod engine;
@@ -13,7 +14,6 @@ mod pause;
 mod process;
 mod propagation;
 pub mod protocol;
-mod session;
 mod working_directory;
 
 use protocol::SandboxRecord;

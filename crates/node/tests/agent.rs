@@ -14,7 +14,7 @@ use node::agent::{Agent, AgentParts};
 use node::dns::NoDns;
 use node::network::routes::NoRoutes;
 use node::runtime::Runtime;
-use node::service::userspace::Userspace;
+use node::service_proxy::userspace::Userspace;
 use node::volume::Directory;
 use serde_json::{Value, json};
 use std::path::Path;

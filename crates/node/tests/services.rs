@@ -4,8 +4,8 @@
 use crate::test_network;
 use crate::test_network::{TestNetwork, answers, ask_tcp, ask_udp, count};
 use node::runtime::{HostPort, SandboxSpec};
-use node::service::ServiceProxy as _;
-use node::service::userspace::Userspace;
+use node::service_proxy::ServiceProxy as _;
+use node::service_proxy::userspace::Userspace;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};

@@ -2,8 +2,8 @@
 //! `NAME:PORT`, `http:NAME:PORT` or `https:NAME:PORT`.
 //!
 //! It removes hop-by-hop headers and credentials, and rewrites links. `node_proxy` serves `nodes/NAME/proxy`.
-use super::links::{self, ProxyBase};
 use super::pod_target::open;
+use super::proxy_html::{self, ProxyBase};
 use super::{node_proxy, tls};
 use crate::authentication::bearer;
 use crate::http::request::{Chunks, Content, Duplex, Response, TEXT};
@@ -180,7 +180,7 @@ async fn send(request: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> 
         Some(gzip) => {
             headers.remove(header::CONTENT_LENGTH);
             headers.remove(header::CONTENT_ENCODING);
-            Box::pin(links::rewrite_page(base, gzip, chunks))
+            Box::pin(proxy_html::rewrite_page(base, gzip, chunks))
         }
     };
     Ok(Response { code, headers, content: Content::Chunks(chunks) })

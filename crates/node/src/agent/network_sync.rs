@@ -7,7 +7,7 @@ use crate::network::PodNetwork;
 use crate::network::address::Cidr;
 use crate::network::routes::{DesiredRoutes, Route, Routes};
 use crate::pod::backoff::doubling;
-use crate::service::ServiceProxy;
+use crate::service_proxy::ServiceProxy;
 use futures::future::BoxFuture;
 use serde_json::Value;
 use std::net::Ipv4Addr;

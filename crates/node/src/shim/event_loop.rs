@@ -1,5 +1,6 @@
 //! The shim's event loop: polls all pipes, sockets and processes of the pod, and copies bytes between them.
 use super::child::ChildProcess;
+use super::connection::{Session, SessionState};
 use super::console;
 use super::engine;
 use super::log::LogWriter;
@@ -7,7 +8,6 @@ use super::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, STATE_FILE, SandboxRecord, ShimReply, ShimRequest,
     StateRecord, frame, take_frame,
 };
-use super::session::{Session, SessionState};
 use crate::limits::{SHIM_REQUEST_MAX, STREAM_FRAME_MAX};
 use crate::runtime::ContainerExit;
 use link::message::ExecExit;

@@ -4,7 +4,7 @@ use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
 use node::network::address::Cidr;
 use node::network::routes::{DesiredRoutes, Routes};
-use node::service::{ProxyFuture, ServiceProxy};
+use node::service_proxy::{ProxyFuture, ServiceProxy};
 use serde_json::Value;
 use std::sync::{Arc, Mutex, PoisonError};
 

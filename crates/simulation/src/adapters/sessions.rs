@@ -18,14 +18,14 @@ use link::peer::Peer;
 use link::session::{BoxFuture, Session};
 use link::sessions::{IncomingSession, Sessions};
 pub use routing::Addresses;
-use routing::{Listener, Process, RETRANSMIT_MAX};
+use routing::{Listener, ProcessEndpoint, RETRANSMIT_MAX};
 use std::sync::Arc;
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot};
 
 /// The endpoint of one process.
 pub struct Endpoint {
     addresses: Addresses,
-    process: Process,
+    process: ProcessEndpoint,
     peer: Peer,
     accept_queue: AsyncMutex<mpsc::UnboundedReceiver<IncomingSession>>,
 }
@@ -35,7 +35,7 @@ impl Endpoint {
     /// listens.
     #[must_use]
     pub fn new(addresses: &Addresses, node: Node, peer: Peer, address: Option<&str>) -> Self {
-        let process = Process { node, incarnation: addresses.world.incarnation(node) };
+        let process = ProcessEndpoint { node, incarnation: addresses.world.incarnation(node) };
         let (accept_queue, receiver) = mpsc::unbounded_channel();
         if let Some(address) = address {
             addresses.open(address, Listener { process, peer: peer.clone(), accept_queue });
@@ -93,7 +93,7 @@ impl Endpoint {
 /// incoming session.
 fn session_pair(
     addresses: &Addresses,
-    (dialler, own): (Process, Peer),
+    (dialler, own): (ProcessEndpoint, Peer),
     listener: &Listener,
 ) -> ((Session, oneshot::Sender<()>), IncomingSession) {
     let (one, two) = SessionEnd::pair(addresses, dialler, listener.process);

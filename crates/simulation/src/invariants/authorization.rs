@@ -27,7 +27,11 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut rights = Permissions::default();
     for command in &evidence.commands {
         rights.check_write(command)?;
-        command.changes.iter().filter(|event| event.event_type != EventType::Deleted).for_each(|event| rights.fold(event));
+        command
+            .changes
+            .iter()
+            .filter(|event| event.event_type != EventType::Deleted)
+            .for_each(|event| rights.fold(event));
     }
     evidence.api_calls.iter().try_for_each(check_call)
 }

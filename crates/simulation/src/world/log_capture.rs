@@ -23,7 +23,7 @@ const LINES_KEPT: usize = 200;
 
 type Lines = Arc<Mutex<BTreeMap<Node, VecDeque<String>>>>;
 
-struct Capture {
+struct LogCapture {
     world: World,
     mode: CaptureMode,
     lines: Lines,
@@ -36,7 +36,7 @@ pub(crate) fn capture<T>(world: &World, mode: CaptureMode, body: impl FnOnce() -
         return (body(), Vec::new());
     }
     let lines = Lines::default();
-    let subscriber = Capture { world: world.clone(), mode, lines: lines.clone(), spans: AtomicU64::new(1) };
+    let subscriber = LogCapture { world: world.clone(), mode, lines: lines.clone(), spans: AtomicU64::new(1) };
     let result = tracing::subscriber::with_default(subscriber, body);
     let lines = std::mem::take(&mut *lines.lock().unwrap_or_else(PoisonError::into_inner));
     (result, lines.into_iter().map(|(node, lines)| (node, lines.into())).collect())
@@ -54,7 +54,7 @@ impl Visit for FieldWriter {
     }
 }
 
-impl Subscriber for Capture {
+impl Subscriber for LogCapture {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event() && *metadata.level() <= Level::DEBUG
     }

@@ -2,7 +2,7 @@
 use crate::kinds::admissionregistration::webhook_configuration::{
     FAILURE_POLICIES, MATCH_POLICIES, validate_match_conditions, validate_rule, validate_selectors,
 };
-use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
+use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::validation::checks::{child_path, invalid_each, items, one_of, optional_one_of, require_text, text, texts};
 use crate::validation::errors::FieldErrors;

@@ -2,7 +2,7 @@
 use crate::kinds::admissionregistration::validating_admission_policy::{
     default_match_resources, validate_match_resources,
 };
-use crate::kinds::defaults::{is_missing, object_mut, set};
+use crate::kinds::field_setters::{is_missing, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::validation::checks::{child_path, invalid_each, one_of, require_name, require_text, text, texts};
 use crate::validation::errors::FieldErrors;

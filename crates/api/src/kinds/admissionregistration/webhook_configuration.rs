@@ -1,5 +1,5 @@
 //! MutatingWebhookConfiguration and ValidatingWebhookConfiguration: the admission webhooks of a cluster.
-use crate::kinds::defaults::{items_mut, object_mut, set};
+use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;

@@ -6,7 +6,7 @@ pub(crate) mod validation;
 mod version;
 
 use crate::admission::request::AdmissionRequest;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy, copy_field};
 use crate::status::Status;
 use serde_json::{Value, json};

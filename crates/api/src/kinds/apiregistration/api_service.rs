@@ -1,6 +1,6 @@
 //! APIService: names the server that serves a group and version.
 use crate::kinds::conditions;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;

@@ -3,7 +3,7 @@ pub mod template_generation;
 
 use crate::kinds::apps::workload;
 use crate::kinds::core::pod;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;

@@ -1,7 +1,7 @@
 //! Deployment: rolls out a pod template through ReplicaSets.
 use crate::kinds::apps::workload;
 use crate::kinds::core::pod;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::column::Column;
 use crate::validation::checks::{not_negative, number, one_of, text};

@@ -1,7 +1,7 @@
 //! StatefulSet: runs pods that have stable names and their own volume claims.
 use crate::kinds::apps::workload;
 use crate::kinds::core::pod;
-use crate::kinds::defaults::{items_mut, object_mut, set};
+use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::column::Column;
 use crate::validation::checks::{not_negative, one_of, text};

@@ -3,7 +3,7 @@ mod v1;
 
 use crate::kind::Kind;
 use crate::kinds::autoscaling::horizontal_pod_autoscaler::v1::default_metrics;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::quantity::{Quantity, thousandths};
 use crate::table::cells;

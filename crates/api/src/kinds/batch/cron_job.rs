@@ -4,7 +4,7 @@ pub mod schedule;
 use crate::kinds::batch::cron_job::schedule::CronSchedule;
 use crate::kinds::batch::job;
 use crate::kinds::core::pod;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::revision::Millis;
 use crate::table::cells;

@@ -6,7 +6,7 @@ use crate::format::age;
 use crate::kinds::apps::workload;
 use crate::kinds::conditions;
 use crate::kinds::core::pod;
-use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
+use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy};
 use crate::revision::Millis;

@@ -2,7 +2,7 @@
 use crate::admission::request::AdmissionRequest;
 use crate::format::base64;
 use crate::kinds::conditions;
-use crate::kinds::defaults::object_mut;
+use crate::kinds::field_setters::object_mut;
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy, copy_field};
 use crate::table::cells;

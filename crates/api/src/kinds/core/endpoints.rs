@@ -1,5 +1,5 @@
 //! Endpoints: the addresses behind a Service, in the API that preceded EndpointSlice.
-use crate::kinds::defaults::{items_mut, set};
+use crate::kinds::field_setters::{items_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;

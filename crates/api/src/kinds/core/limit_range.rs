@@ -1,5 +1,5 @@
 //! LimitRange: bounds and defaults for the resources of pods, containers and claims in a namespace.
-use crate::kinds::defaults::{items_mut, object_mut, set};
+use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::quantity::thousandths;
 use crate::validation::checks::{invalid_each, items, members, text};

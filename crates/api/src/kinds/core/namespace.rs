@@ -1,7 +1,7 @@
 //! Namespace: a scope for the names of objects.
 use crate::admission::request::{AdmissionRequest, ObjectReader};
 use crate::kinds::core::service_account::{self, AUTHORITY};
-use crate::kinds::defaults::object_mut;
+use crate::kinds::field_setters::object_mut;
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy, copy_field};
 use crate::object::key::Key;

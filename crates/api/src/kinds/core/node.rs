@@ -1,6 +1,6 @@
 //! Node: a machine that runs pods.
 use crate::kinds::conditions;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::quantity;

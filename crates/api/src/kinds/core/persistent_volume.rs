@@ -3,7 +3,7 @@ use crate::kinds::core::persistent_volume_claim::{
     access_modes_cell, phase_cell, validate_access_modes, validate_positive_quantity, validate_volume_mode,
 };
 use crate::kinds::core::pod;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::object::key::Key;
 use crate::table::cells;

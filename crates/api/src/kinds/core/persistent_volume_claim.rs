@@ -1,6 +1,6 @@
 //! PersistentVolumeClaim: a request for storage.
 use crate::kinds::core::pod::resources::amounts;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy, UsageEvaluator};
 use crate::quantity::{Amounts, Quantity, thousandths};
 use crate::table::cells;

@@ -19,7 +19,7 @@ pub(crate) mod validation;
 pub(crate) mod volumes;
 
 use crate::admission::request::AdmissionRequest;
-use crate::kinds::defaults::object_mut;
+use crate::kinds::field_setters::object_mut;
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::kinds::strategy::{DeleteStrategy, QuotaEvaluator, Strategy, SubresourceStrategy, copy_field};
 use crate::status::Status;

@@ -1,6 +1,6 @@
 //! PodTemplate: a pod template that is stored as an object of its own.
 use crate::kinds::core::pod;
-use crate::kinds::defaults::object_mut;
+use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;

@@ -1,7 +1,7 @@
 //! ReplicationController: the predecessor of ReplicaSet. Its selector is a plain map of labels.
 use crate::kinds::apps::workload;
 use crate::kinds::core::pod;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{DeleteStrategy, QuotaEvaluator, Strategy, SubresourceStrategy};
 use crate::selector::LabelSelector;
 use crate::table::cells;

@@ -5,7 +5,7 @@ use crate::admission::request::AdmissionRequest;
 use crate::format::base64;
 use crate::format::base64::encode;
 use crate::kinds::core::config_map;
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{QuotaEvaluator, Strategy};
 use crate::status::Status;

@@ -3,7 +3,7 @@ pub mod allocation;
 pub(crate) mod validation;
 
 use crate::admission::request::AdmissionRequest;
-use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
+use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy, UsageEvaluator};
 use crate::quantity::{Amounts, Quantity};

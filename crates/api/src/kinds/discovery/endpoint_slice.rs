@@ -1,6 +1,6 @@
 //! EndpointSlice: a part of the addresses behind a Service.
 use crate::kinds::core::endpoints;
-use crate::kinds::defaults::{items_mut, set};
+use crate::kinds::field_setters::{items_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;

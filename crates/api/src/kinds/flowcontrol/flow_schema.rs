@@ -1,5 +1,5 @@
 //! FlowSchema: assigns requests to a priority level (API Priority and Fairness).
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;

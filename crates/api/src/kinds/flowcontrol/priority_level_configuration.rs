@@ -1,5 +1,5 @@
 //! PriorityLevelConfiguration: the concurrency share and the queues of a priority level.
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::flowcontrol::flow_schema;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::validation::checks::{child_path, number, one_of, text};

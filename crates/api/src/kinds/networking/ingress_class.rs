@@ -1,5 +1,5 @@
 //! IngressClass: names the controller that implements an Ingress.
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::networking::ingress;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;

@@ -1,5 +1,5 @@
 //! NetworkPolicy: the traffic that is allowed to and from a set of pods.
-use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
+use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;

@@ -1,5 +1,5 @@
 //! PodDisruptionBudget: limits how many pods of a set may be evicted at a time.
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;

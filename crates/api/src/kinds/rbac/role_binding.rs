@@ -1,5 +1,5 @@
 //! RoleBinding: grants a role to subjects in one namespace. ClusterRoleBinding grants it in the whole cluster.
-use crate::kinds::defaults::{items_mut, object_mut, set};
+use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;

@@ -1,5 +1,5 @@
 //! ResourceClaim: a request for devices. A ResourceClaimTemplate holds the spec of such a claim.
-use crate::kinds::defaults::{items_mut, object_mut, set};
+use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::resource::device_class;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::validation::checks::{

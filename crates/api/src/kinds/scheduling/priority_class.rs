@@ -1,5 +1,5 @@
 //! PriorityClass: gives a name to a pod priority.
-use crate::kinds::defaults::set;
+use crate::kinds::field_setters::set;
 use crate::kinds::strategy::{DeleteStrategy, Strategy};
 use crate::table::cells;
 use crate::table::column::Column;

@@ -1,5 +1,5 @@
 //! CSIDriver: the capabilities of a CSI volume driver.
-use crate::kinds::defaults::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;

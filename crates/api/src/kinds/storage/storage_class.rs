@@ -1,5 +1,5 @@
 //! StorageClass: the provisioner and the parameters for a class of volumes.
-use crate::kinds::defaults::set;
+use crate::kinds::field_setters::set;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;

@@ -1,6 +1,6 @@
 //! The state of one end of a simulated session: keep-alive, close reason, and streams that wait to be accepted.
 use super::ordering::{BiStream, Direction, Frame};
-use super::routing::{Addresses, PAUSE_POLL_INTERVAL, Process};
+use super::routing::{Addresses, PAUSE_POLL_INTERVAL, ProcessEndpoint};
 use crate::world::clock::Nanos;
 use link::limits::{IDLE_MAX, KEEP_ALIVE};
 use std::collections::{BTreeMap, VecDeque};
@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 
 pub(super) struct SessionEnd {
     pub(super) addresses: Addresses,
-    pub(super) here: Process,
-    pub(super) there: Process,
+    pub(super) here: ProcessEndpoint,
+    pub(super) there: ProcessEndpoint,
     other: Mutex<Weak<SessionEnd>>,
     state: Mutex<SessionState>,
     /// Notified when the session closes or a stream arrives.
@@ -34,7 +34,11 @@ pub(super) struct CloseGuard(pub(super) Arc<SessionEnd>);
 
 impl SessionEnd {
     /// Creates both ends of a session, each with a keep-alive task.
-    pub(super) fn pair(addresses: &Addresses, dialler: Process, listener: Process) -> (CloseGuard, CloseGuard) {
+    pub(super) fn pair(
+        addresses: &Addresses,
+        dialler: ProcessEndpoint,
+        listener: ProcessEndpoint,
+    ) -> (CloseGuard, CloseGuard) {
         let last_received = addresses.world.time();
         let end = |here, there| {
             Arc::new(Self {

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 /// One incarnation of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Process {
+pub(super) struct ProcessEndpoint {
     pub(super) node: Node,
     pub(super) incarnation: u32,
 }
@@ -34,7 +34,7 @@ pub struct Addresses {
 /// A process that accepts sessions.
 #[derive(Clone)]
 pub(super) struct Listener {
-    pub(super) process: Process,
+    pub(super) process: ProcessEndpoint,
     pub(super) peer: Peer,
     pub(super) accept_queue: mpsc::UnboundedSender<IncomingSession>,
 }
@@ -60,7 +60,7 @@ impl Addresses {
     }
 
     /// Whether the process is still alive.
-    pub(super) fn is_alive(&self, process: Process) -> bool {
+    pub(super) fn is_alive(&self, process: ProcessEndpoint) -> bool {
         self.world.incarnation(process.node) == process.incarnation && !self.world.dying(process.node)
     }
 
@@ -70,7 +70,13 @@ impl Addresses {
     }
 
     /// Delivers one packet. Retransmits it while the sender is alive and `wanted` returns true.
-    pub(super) async fn deliver(&self, from: Process, to: Node, fingerprint: u64, wanted: impl Fn() -> bool) -> bool {
+    pub(super) async fn deliver(
+        &self,
+        from: ProcessEndpoint,
+        to: Node,
+        fingerprint: u64,
+        wanted: impl Fn() -> bool,
+    ) -> bool {
         let mut again = RETRANSMIT_MIN;
         loop {
             if self.network.transmit(from.node, to, fingerprint).await {
@@ -92,7 +98,7 @@ impl Addresses {
     }
 
     /// Spawns the delivery of a packet, which continues if the sender dies.
-    pub(super) fn send<F>(&self, from: Process, task: F)
+    pub(super) fn send<F>(&self, from: ProcessEndpoint, task: F)
     where
         F: Future<Output = ()> + Send + 'static,
     {

@@ -1,6 +1,6 @@
 //! Defaults of pods and pod templates.
 use crate::kinds::core::pod::resources::{aggregate_containers, container_requests, is_supported_at_pod_level};
-use crate::kinds::defaults::{is_missing, items_mut, object_mut, set};
+use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use serde_json::{Value, json};
 
 const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];

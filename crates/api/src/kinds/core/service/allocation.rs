@@ -2,7 +2,7 @@
 //! command creates on the condition that it does not exist. So concurrent requests cannot get the same address.
 use crate::admission::request::{AdmissionRequest, ObjectReader};
 use crate::injected_bugs::{Bug, injected};
-use crate::kinds::defaults::object_mut;
+use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Allocation;
 use crate::object::key::Key;
 use crate::status::{Cause, Status};

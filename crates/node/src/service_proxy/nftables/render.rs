@@ -3,7 +3,7 @@
 use super::ruleset::{Chain, Ruleset};
 use crate::limits::{SERVICE_CHOICES_BY_RULE, SERVICE_NAME_SHOWN};
 use crate::nft::MARK;
-use crate::service::table::{Endpoint, ServicePort, TrafficPolicy};
+use crate::service_proxy::table::{Endpoint, ServicePort, TrafficPolicy};
 
 /// The properties of the host's network that affect the rules.
 #[derive(Clone, Debug, Default)]

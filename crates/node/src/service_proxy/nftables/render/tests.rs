@@ -1,6 +1,6 @@
 //! Tests of the rendered rules and their diffs. They do not need nft.
 use super::*;
-use crate::service::table::service_ports;
+use crate::service_proxy::table::service_ports;
 use serde_json::{Value, json};
 
 fn objects(name: &str, spec: Value, endpoints: &[&str]) -> (Value, Value) {
