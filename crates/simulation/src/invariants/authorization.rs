@@ -172,7 +172,7 @@ mod tests {
         let returned = |by: &str, path: &str, code| {
             let (method, path, by) = ("GET".to_owned(), path.to_owned(), by.to_owned());
             let api_calls = vec![ApiCall { begin: 0, end: 1, method, path, name: None, by, code, answer: Value::Null }];
-            check(&Evidence { api_calls: api_calls, ..builder().build() })
+            check(&Evidence { api_calls, ..builder().build() })
         };
         let (own, other) = ("/api/v1/namespaces/verbs/configmaps/m", "/api/v1/namespaces/beside/configmaps");
         assert_eq!(returned("bob", own, 200), Ok(()));
