@@ -58,7 +58,7 @@ pub fn check_read_only(method: &Method, route: &Route) -> Result<(), Status> {
     if review || matches!(*method, Method::GET | Method::HEAD) {
         return Ok(());
     }
-    Err(Status::new(405, "MethodNotAllowed", "the past cannot be changed: /asof/ is read-only"))
+    Err(Status::new(405, "MethodNotAllowed", "the past cannot be changed: under /asof/ there is only reading"))
 }
 
 /// # Errors
