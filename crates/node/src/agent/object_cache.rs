@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 /// The resource name under which the leader sends the routes to other nodes.
 pub(crate) const ROUTES: &str = "routes";
@@ -27,7 +28,7 @@ impl ObjectKey {
 
 #[derive(Debug, Default)]
 pub(crate) struct ObjectCache {
-    objects: BTreeMap<ObjectKey, Value>,
+    objects: BTreeMap<ObjectKey, Arc<Value>>,
     /// By node name. There is one for each node of the cluster, so they are stored parsed.
     routes: BTreeMap<String, (Cidr, Ipv4Addr)>,
     /// During a full resync: the keys that the leader has not sent again yet.
@@ -70,7 +71,7 @@ impl ObjectCache {
             let object: Value = serde_json::from_str(json).map_err(invalid)?;
             let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
             let key = ObjectKey { resource, namespace: text("namespace"), name: text("name") };
-            self.objects.insert(key.clone(), object);
+            self.objects.insert(key.clone(), Arc::new(object));
             key
         };
         self.unconfirmed.remove(&key);
@@ -93,12 +94,12 @@ impl ObjectCache {
 
     #[must_use]
     pub(crate) fn get(&self, key: &ObjectKey) -> Option<&Value> {
-        self.objects.get(key)
+        self.objects.get(key).map(Arc::as_ref)
     }
 
     pub(crate) fn list<'a>(&'a self, resource: &'a str) -> impl Iterator<Item = &'a Value> {
         let objects = self.objects.range(ObjectKey::new(resource, "", "")..);
-        objects.take_while(move |(key, _)| key.resource == resource).map(|(_, object)| object)
+        objects.take_while(move |(key, _)| key.resource == resource).map(|(_, object)| &**object)
     }
 
     /// The routes to all other nodes, ordered by name.
@@ -109,14 +110,14 @@ impl ObjectCache {
     /// The objects that a pod of `namespace` can refer to. The caller adds the facts about the node.
     #[must_use]
     pub(crate) fn sources(&self, namespace: &str) -> Sources {
-        let of = |resource: &str| -> BTreeMap<String, Value> {
+        let of = |resource: &str| -> BTreeMap<String, Arc<Value>> {
             let objects = self.objects.range(ObjectKey::new(resource, namespace, "")..);
             let objects = objects.take_while(|(key, _)| key.resource == resource && key.namespace == namespace);
             objects.map(|(key, object)| (key.name.clone(), object.clone())).collect()
         };
-        let mut services: Vec<Value> = of("services").into_values().collect();
+        let mut services: Vec<Arc<Value>> = of("services").into_values().collect();
         if namespace != "default" {
-            services.extend(self.get(&ObjectKey::new("services", "default", "kubernetes")).cloned());
+            services.extend(self.objects.get(&ObjectKey::new("services", "default", "kubernetes")).cloned());
         }
         Sources { config_maps: of("configmaps"), secrets: of("secrets"), services, ..Sources::default() }
     }

@@ -24,10 +24,14 @@ use crate::pod::status::{self, HostInfo};
 use crate::pod::storage::{self, DiskUsage};
 use crate::runtime::{RuntimeInfo, SandboxView};
 use api::injected_bugs::{Bug, injected};
+use api::kinds::core::pod::references;
 use api::revision::Millis;
+use futures::FutureExt as _;
 use link::message::{FromNode, ToNode};
 use serde_json::Value;
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,6 +45,8 @@ const PODS: &str = "pods";
 pub(crate) enum LoopEvent {
     Connected,
     Disconnected,
+    /// A call beside the loop panicked. The loop panics too, because it would otherwise wait for the result for ever.
+    Panicked(Box<dyn Any + Send>),
     Message(ToNode),
     /// The runtime announced a change of a pod's sandbox or containers.
     RuntimeChanged(String),
@@ -162,7 +168,7 @@ impl SyncLoop {
         let events = self.events.clone();
         rt::spawn_may_block(name, async move {
             // If the agent has stopped, the next one finds the effect in the runtime.
-            let _ = events.send(call.await);
+            let _ = events.send(AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(LoopEvent::Panicked));
         });
     }
 
@@ -198,6 +204,7 @@ impl SyncLoop {
 
     fn handle(&mut self, event: LoopEvent) {
         match event {
+            LoopEvent::Panicked(payload) => resume_unwind(payload),
             LoopEvent::Connected => self.connected = true,
             LoopEvent::Disconnected => (self.connected, self.register_at) = (false, None),
             LoopEvent::Message(message) => self.handle_message(message),
@@ -298,7 +305,13 @@ impl SyncLoop {
                 if *key == dns_config_key() {
                     self.network.schedule(&[NetworkPart::Dns], now);
                 }
-                for uid in self.select_pods(|state| state.namespace == key.namespace) {
+                let refers_to_it = |state: &PodState| {
+                    let pod = self.cache.get(&ObjectKey::new(PODS, &state.namespace, &state.name));
+                    pod.is_some_and(|pod| {
+                        references::config_maps(pod).chain(references::secrets(pod)).any(|name| name == key.name)
+                    })
+                };
+                for uid in self.select_pods(|state| state.namespace == key.namespace && refers_to_it(state)) {
                     self.invalidate_volumes(&uid);
                 }
             }
@@ -565,13 +578,12 @@ impl SyncLoop {
     fn handle_refreshed_volumes(&mut self, uid: &str, result: Result<(), String>) {
         let Some(state) = self.pods.get_mut(uid) else { return };
         state.finish_volume_refresh();
-        let terminating = state.observed.terminating_since.is_some();
         if let Err(error) = result {
             tracing::warn!(pod = state.full_name(), error, "updating a volume failed; the pod keeps the old files");
             self.record_pod_event(uid, &Event::warning("FailedMount", "", error));
         }
-        // The plan of a terminating pod has waited for this refresh.
-        if terminating { self.request_sync(uid) } else { self.refresh_volumes(uid) }
+        // The plan starts no container and removes no pod during a refresh.
+        self.request_sync(uid);
     }
 
     /// Measures the pods that have a storage limit.

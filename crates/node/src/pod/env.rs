@@ -4,14 +4,15 @@ use super::spec::{Container, Pod, Quantity, ResourceFieldRef, ValueFrom};
 use base64::Engine as _;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The data that variables and volumes can refer to: objects of the pod's namespace, and facts about the node.
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
-    pub config_maps: BTreeMap<String, Value>,
-    pub secrets: BTreeMap<String, Value>,
+    pub config_maps: BTreeMap<String, Arc<Value>>,
+    pub secrets: BTreeMap<String, Arc<Value>>,
     /// Services of the pod's namespace, and `kubernetes` of `default`.
-    pub services: Vec<Value>,
+    pub services: Vec<Arc<Value>>,
     /// The layers of images that are mounted as volumes, top first, by the image's name.
     pub images: BTreeMap<String, Vec<std::path::PathBuf>>,
     /// The service account tokens of the pod.

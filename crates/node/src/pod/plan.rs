@@ -414,7 +414,8 @@ fn start_container(observed: &Observed, container: &Container, attempt: u32, lev
             return plan.wake(due);
         }
     }
-    if ensure_image(observed, name, now, plan) {
+    // A container that started during a refresh of the volumes could get new variables and old files.
+    if ensure_image(observed, name, now, plan) && !observed.busy.contains("volumes") {
         plan.actions.push(Action::Start { container: name.clone(), attempt, level });
     }
 }

@@ -5,6 +5,7 @@ use crate::limits::VOLUME_BYTES_MAX;
 use base64::Engine as _;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Relative path to content.
 pub type Files = BTreeMap<String, File>;
@@ -85,7 +86,7 @@ fn add_object(
     source: &FileSource,
     name: &str,
     kind: &str,
-    objects: &BTreeMap<String, Value>,
+    objects: &BTreeMap<String, Arc<Value>>,
     mode: u32,
     files: &mut Files,
 ) -> Result<(), String> {
@@ -166,11 +167,11 @@ mod tests {
         let sources = Sources {
             config_maps: [(
                 "m".into(),
-                json!({"kind": "ConfigMap", "data": {"a": "1", "b": "2"}, "binaryData": {"c": "AAE="}}),
+                json!({"kind": "ConfigMap", "data": {"a": "1", "b": "2"}, "binaryData": {"c": "AAE="}}).into(),
             )]
             .into(),
             tokens: [(TokenKey { audience: String::new(), seconds: 3_600 }, "t".to_owned())].into(),
-            secrets: [("s".into(), json!({"kind": "Secret", "data": {"k": "aGk="}}))].into(),
+            secrets: [("s".into(), json!({"kind": "Secret", "data": {"k": "aGk="}}).into())].into(),
             ..Sources::default()
         };
         render(&pod, &pod.spec.volumes[0], &sources)

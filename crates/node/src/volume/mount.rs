@@ -40,6 +40,9 @@ pub(super) fn tmpfs(mount_point: &Path, mode: u32, group: Option<u32>, limit: Op
 /// Makes `dir` a shared mount, so that later mounts under it propagate into the mount namespaces of running shims. With
 /// systemd all mounts are shared already.
 pub(super) fn share(dir: &Path) -> Result<(), String> {
+    // Pods are set up in parallel, and each would otherwise add a mount of its own.
+    static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let _guard = ONE_AT_A_TIME.lock();
     if !is_root() || shared(dir)? {
         return Ok(());
     }

@@ -35,7 +35,7 @@ fn pod(volumes: Value, mounts: Value, security: Value) -> Pod {
 
 fn sources(data: Value) -> Sources {
     let map = json!({"kind": "ConfigMap", "data": data});
-    Sources { config_maps: [("m".to_owned(), map)].into(), ..Sources::default() }
+    Sources { config_maps: [("m".to_owned(), map.into())].into(), ..Sources::default() }
 }
 
 fn text(path: &Path) -> String {

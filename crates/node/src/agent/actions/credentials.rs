@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PullCredentials {
@@ -34,11 +35,11 @@ struct DockerAuth {
 }
 
 #[must_use]
-pub(crate) fn find(pod: &Pod, secrets: &BTreeMap<String, Value>, image: &Reference) -> PullCredentials {
+pub(crate) fn find(pod: &Pod, secrets: &BTreeMap<String, Arc<Value>>, image: &Reference) -> PullCredentials {
     let mut found = PullCredentials::default();
     let mut matching: Vec<(String, Credentials)> = Vec::new();
     for name in pod.spec.image_pull_secrets.iter().map(|secret| &secret.name).filter(|name| !name.is_empty()) {
-        match secrets.get(name).and_then(entries) {
+        match secrets.get(name).and_then(|secret| entries(secret)) {
             Some(entries) => matching.extend(entries.into_iter().filter_map(|(address, entry)| {
                 let address = normalize_address(&address);
                 matches_image(&address, image).then_some(())?;
@@ -118,9 +119,9 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn secret(kind: &str, key: &str, content: &Value) -> Value {
+    fn secret(kind: &str, key: &str, content: &Value) -> Arc<Value> {
         let data = base64::engine::general_purpose::STANDARD.encode(content.to_string());
-        json!({"kind": "Secret", "type": kind, "data": {key: data}})
+        json!({"kind": "Secret", "type": kind, "data": {key: data}}).into()
     }
 
     #[test]

@@ -8,10 +8,10 @@ fn variables(spec: Value, container: Value) -> Result<Vec<(String, String)>, Str
     pod["spec"]["containers"] = json!([container]);
     let pod = Pod::read(&pod)?;
     let sources = Sources {
-        config_maps: [("m".into(), json!({"kind": "ConfigMap", "data": {"a": "1", "b": "2"}}))].into(),
-        secrets: [("s".into(), json!({"kind": "Secret", "data": {"k": "aGk="}}))].into(),
+        config_maps: [("m".into(), json!({"kind": "ConfigMap", "data": {"a": "1", "b": "2"}}).into())].into(),
+        secrets: [("s".into(), json!({"kind": "Secret", "data": {"k": "aGk="}}).into())].into(),
         services: vec![
-            json!({"metadata": {"name": "my-db"}, "spec": {"clusterIP": "10.96.0.7", "ports": [{"name": "sql", "port": 5432}]}}),
+            json!({"metadata": {"name": "my-db"}, "spec": {"clusterIP": "10.96.0.7", "ports": [{"name": "sql", "port": 5432}]}}).into(),
         ],
         node_name: "n1".into(),
         host_ip: "192.0.2.1".into(),

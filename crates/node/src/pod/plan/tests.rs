@@ -386,3 +386,11 @@ fn an_evicted_pod_is_ended_at_once_and_stays_so() {
     observed = Observed { evicted: observed.evicted, ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))]) };
     assert_eq!(plan(&pod, &observed, 900_000).actions, [Action::StopSandbox { id: "s".into() }]);
 }
+
+#[test]
+fn no_container_starts_while_the_volumes_are_refreshed() {
+    let mut observed = with(up(), "a", Vec::new());
+    assert_eq!(plan(&one(), &observed, 0).actions, [start("a", 0, 0)]);
+    observed.busy.insert("volumes".into());
+    assert_eq!(plan(&one(), &observed, 0).actions, []);
+}
