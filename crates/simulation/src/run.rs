@@ -243,7 +243,13 @@ async fn recover_cluster(harness: &Harness, mut worker: WorkloadClient, nodes: u
         harness.restart_failed();
         convergence::check(harness, nodes)
     };
-    (wrote, until(CONVERGE_MAX, converged).await)
+    let converged = until(CONVERGE_MAX, converged).await;
+    // A backup may contain pods that fit nowhere. The scheduler delays the last update of their message.
+    let unbound = |pod: &Arc<api::object::Object>| pod.facet.field("spec.nodeName").is_none_or(str::is_empty);
+    if harness.view().is_some_and(|view| view.list("pods", None).any(unbound)) {
+        rt::sleep(2 * Duration::from_millis(scheduler::limits::MESSAGE_MILLIS)).await;
+    }
+    (wrote, converged)
 }
 
 /// Starts the members, then the agents, and waits until all are ready.

@@ -158,7 +158,8 @@ impl fmt::Display for Report {
         let failed: Vec<String> = self.failures.keys().map(u64::to_string).collect();
         let failed = if failed.is_empty() { "none failed".into() } else { format!("failed: {}", failed.join(", ")) };
         let (seeds, virtual_seconds) = (self.seeds, self.virtual_millis / 1_000);
-        write!(f, "{seeds} runs, {failed}; {virtual_seconds} virtual s, {} steps, {} faults", self.steps, self.faults)
+        let runs = if self.seeds == 1 { "run" } else { "runs" };
+        write!(f, "{seeds} {runs}, {failed}; {virtual_seconds} virtual s, {} steps, {} faults", self.steps, self.faults)
     }
 }
 

@@ -15,7 +15,7 @@ const TRACE_EVENTS: usize = 5;
 
 /// Formats the report. `rerun` is a second run of the scenario, with log lines captured.
 pub(crate) fn format_failure(scenario: &Scenario, violations: &[Violation], rerun: &Run, command: &str) -> String {
-    let mut text = format!("seed {} violated {} invariants\n", scenario.seed, violations.len());
+    let mut text = format!("seed {} failed\n", scenario.seed);
     for Violation { invariant, found } in violations {
         let _ = writeln!(text, "  invariant: {invariant}: {}\n  found: {found}", describe(invariant));
     }
