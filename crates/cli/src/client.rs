@@ -243,6 +243,7 @@ impl Connection {
         let next = match status {
             401 | 403 => "use the kubeconfig that `rutter up` wrote",
             404 => "`rutter status` lists the members and nodes",
+            409 => "`rutter status` shows the current state",
             429 | 500.. => "try again in a moment, or see `rutter status`",
             _ => "check the arguments; see `rutter help`",
         };

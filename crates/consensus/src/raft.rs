@@ -341,6 +341,12 @@ async fn track_leadership(me: u64, shared: Arc<MemberState>, raft: Raft, peers: 
                 here: leads && caught_up && shared.unhealthy_reason().is_none(),
             }
         };
+        if now.leader != shared.leadership().leader {
+            match now.leader {
+                Some(leader_id) => tracing::info!(leader_id, term = now.term, "the cluster has a new leader"),
+                None => tracing::info!(term = now.term, "no leader is known; writes wait for an election"),
+            }
+        }
         shared.leadership.send_if_different(now);
         let changed = Box::pin(metrics.changed());
         let applied = Box::pin(applied_term.changed());

@@ -109,7 +109,7 @@ impl ControlError {
             Self::Foreign { .. } => format!(
                 "choose another directory; if this one is damaged, run `rutter member replace {name}` at another member"
             ),
-            _ => "fix this, then start it again: it resumes from its directory".to_owned(),
+            _ => "when that is fixed, start the member again".to_owned(),
         }
     }
 }

@@ -89,7 +89,7 @@ impl Nodes {
         let error = match self.run_session(&session, &node).await {
             Err(error) | Ok(error) => error,
         };
-        tracing::info!(node, remote = session.remote(), %error, "node session ended");
+        tracing::info!(node, remote = session.remote(), reason = %error, "node session ended; the node becomes NotReady unless it reconnects");
         session.close(&error.to_string());
     }
 
@@ -133,7 +133,7 @@ impl Nodes {
             );
         }
         let generation = self.table.insert(node, session.clone(), version.clone(), Millis(rt::wall()));
-        tracing::info!(node, remote = session.remote(), seen, version, "node session started");
+        tracing::info!(node, remote = session.remote(), from_revision = seen, version, "node session started");
         let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
         let (reports, work) = mpsc::channel(NODE_QUEUE_MAX);
         let author = ReportWriter::new(self.member.clone(), self.signer.clone(), session, node, version);

@@ -104,14 +104,14 @@ fn finish(object: &Arc<Object>) -> Decision {
     let mut value = object.value();
     let left: Vec<Value> = list(&value, "/spec/finalizers").iter().filter(|name| *name != FINALIZER).cloned().collect();
     if left.is_empty() && !object.facet.finalizers {
-        return Decision::one(vec![remove(object)], "empty");
+        return Decision::one(vec![remove(object)], "the namespace is empty");
     }
     if left.is_empty() {
         unset(&mut value, &["spec", "finalizers"]);
     } else {
         set(&mut value, &["spec", "finalizers"], left);
     }
-    Decision::one(replace(object, &value).into_iter().collect(), "empty")
+    Decision::one(replace(object, &value).into_iter().collect(), "the namespace is empty")
 }
 
 /// Sets the conditions that list the remaining resources and finalizers.

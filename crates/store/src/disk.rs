@@ -100,7 +100,7 @@ impl std::fmt::Display for DiskError {
             Self::Exists(name) => {
                 write!(f, "file {name} already exists: another program changed the directory")
             }
-            Self::Locked(who) => write!(f, "another process uses this directory ({who}): stop it first"),
+            Self::Locked(who) => write!(f, "another process uses this directory ({who})"),
             Self::Damaged(what) => write!(f, "the disk cannot read written data ({what})"),
             Self::Io(what) => write!(f, "the disk failed: {what}"),
         }

@@ -306,7 +306,8 @@ impl PodState {
         match result {
             Ok(()) => _ = self.observed.failures.remove(action),
             Err((reason, error)) => {
-                tracing::warn!(pod = self.full_name(), action, error, "pod action failed; will retry with back-off");
+                let (pod, part) = (self.full_name(), action);
+                tracing::warn!(pod, part, reason, error, "syncing a part of the pod failed; will retry with back-off");
                 self.observed.fail(action, reason, error, now);
                 self.sync_at = now + MAKE_WAIT_FIRST;
             }
@@ -322,6 +323,8 @@ impl PodState {
                     RuntimeError::Config(_) => "ErrImageNeverPull",
                     _ => "ErrImagePull",
                 };
+                let pod = self.full_name();
+                tracing::warn!(pod, container, reason, %error, "getting an image failed; the container waits");
                 let count = match self.observed.images.get(&container) {
                     Some(ImageState::Failed(failure)) => failure.count,
                     _ => 0,

@@ -116,7 +116,14 @@ impl PressureTracker {
             let condition = pressure.condition();
             if pressure.is_met(free) {
                 if self.last_met.insert(pressure, now).is_none() {
-                    tracing::warn!(condition, ?free, "the node is low on a resource; a taint will keep new pods away");
+                    tracing::warn!(
+                        condition,
+                        free_memory_bytes = free.memory_bytes,
+                        free_disk_bytes = free.disk_bytes.map(|disk| disk.free),
+                        free_inodes = free.inodes.map(|inodes| inodes.free),
+                        free_pids = free.pids.map(|pids| pids.free),
+                        "the node is low on a resource; a taint will keep new pods away"
+                    );
                 }
             } else if self.last_met.get(&pressure).is_some_and(|at| now.since(*at) >= PRESSURE_TRANSITION_PERIOD) {
                 self.last_met.remove(&pressure);

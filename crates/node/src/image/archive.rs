@@ -32,7 +32,13 @@ pub fn load(images: &ImageStore, path: &Path, name: Option<&str>) -> Result<Vec<
     let mut archive = tar::Archive::new(file);
     let mut files: BTreeMap<String, (String, u64)> = BTreeMap::new();
     for entry in archive.entries().map_err(|error| format!("{} is not a tar archive: {error}", path.display()))? {
-        let mut entry = entry.map_err(|error| format!("{} is damaged: {error}", path.display()))?;
+        let mut entry = entry.map_err(|error| {
+            if files.is_empty() {
+                format!("{} is not a tar archive", path.display())
+            } else {
+                format!("{} is damaged: {error}", path.display())
+            }
+        })?;
         if !entry.header().entry_type().is_file() {
             continue;
         }

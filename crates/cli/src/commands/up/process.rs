@@ -41,7 +41,12 @@ impl ChildProcess {
     /// If the child has exited: its status and the last line of its log.
     pub(crate) fn exit_message(&mut self) -> Option<String> {
         let status = self.child.try_wait().ok().flatten()?;
-        Some(format!("{} exited ({status}); {}", self.process.name, last_line(&self.process.log)))
+        let name = &self.process.name;
+        Some(match status.code() {
+            Some(_) => format!("{name} exited ({status}); {}", last_line(&self.process.log)),
+            // The last line of the log does not explain a signal.
+            None => format!("{name} was killed ({status})"),
+        })
     }
 
     /// The exit code; `None` if the child is running or was killed by a signal.
@@ -77,7 +82,7 @@ impl ChildProcess {
         let again = self.restart();
         self.wait = (self.wait * 2).min(RESTART_MAX);
         match again {
-            Ok(()) => Some(ended),
+            Ok(()) => Some(format!("{ended}; restarted it")),
             Err(error) => {
                 // Keep the other children running, and retry after the backoff.
                 self.started = rt::now();
