@@ -38,6 +38,13 @@ pub(crate) fn wait(queue: &FlushQueue, waiting: FlushWaiter) {
     }
 }
 
+/// Waits until everything that was written to the log before this call is durable.
+pub(crate) async fn until_durable(queue: &FlushQueue) -> io::Result<()> {
+    let (sender, receiver) = oneshot::channel();
+    wait(queue, FlushWaiter::Caller(sender));
+    receiver.await.map_err(|_| io::Error::other("the log's flush thread has stopped"))?
+}
+
 /// Flushes until the queue is closed. `broken` is called once if the disk fails; after that everything fails.
 pub(crate) async fn run(queue: Arc<FlushQueue>, log: Log, broken: Box<dyn Fn(&str) + Send>) {
     loop {
@@ -58,6 +65,8 @@ pub(crate) async fn run(queue: Arc<FlushQueue>, log: Log, broken: Box<dyn Fn(&st
             }
         }
         if last {
+            const CLOSED: &str = "the log is closed";
+            queue.fail(CLOSED).into_iter().for_each(|waiting| waiting.complete(Err(CLOSED)));
             return;
         }
     }

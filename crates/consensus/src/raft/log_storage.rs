@@ -54,7 +54,7 @@ impl LogStorage {
             let shared = shared.clone();
             move |error: &str| shared.mark_unhealthy(Health::Disk(error.to_owned()))
         };
-        let queue = Arc::new(FlushQueue::default());
+        let queue = snapshots.flush_queue.clone();
         rt::spawn_thread("log", flush::run(queue.clone(), inner.clone(), Box::new(broken)));
         Self { inner, snapshots, queue: Arc::new(FlushQueueGuard(queue)), tuning, shared }
     }

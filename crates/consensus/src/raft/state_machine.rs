@@ -2,6 +2,7 @@
 //! watch events and the outcomes. The same entries produce the same state on every member.
 use crate::config::Tuning;
 use crate::limits::APPLY_BATCH_ENTRIES_MAX;
+use crate::raft::flush::{FlushQueue, until_durable};
 use crate::raft::types::{Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of};
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::checkpoint::Checkpoints;
@@ -20,7 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use store::apply::{apply_entry, outcome};
 use store::history::History;
-use store::log::frame::ChainHash;
+use store::log::frame::{ChainHash, Position};
 use store::state::State;
 
 /// openraft's handle, with this state machine.
@@ -40,6 +41,7 @@ pub(crate) struct StateMachine {
 pub(crate) struct SnapshotStore {
     checkpoints: Checkpoints,
     log: store::log::Log,
+    pub(crate) flush_queue: Arc<FlushQueue>,
     history: History,
     tuning: Tuning,
     newest: Arc<Mutex<Option<StateSnapshot>>>,
@@ -49,7 +51,15 @@ pub(crate) struct SnapshotStore {
 
 impl SnapshotStore {
     pub(crate) fn new(checkpoints: Checkpoints, log: store::log::Log, history: History, tuning: Tuning) -> Self {
-        Self { checkpoints, log, history, tuning, newest: Arc::default(), checkpoint_requested: Arc::default() }
+        Self {
+            checkpoints,
+            log,
+            flush_queue: Arc::default(),
+            history,
+            tuning,
+            newest: Arc::default(),
+            checkpoint_requested: Arc::default(),
+        }
     }
 
     /// Makes a checkpoint due the next time that Raft checks.
@@ -73,7 +83,13 @@ impl SnapshotStore {
 
     /// Saves a checkpoint. A failure does not stop the member, because a restart can use an older checkpoint or the
     /// log.
-    async fn save(&self, snapshot: StateSnapshot) {
+    ///
+    /// # Errors
+    /// If the log cannot be flushed.
+    async fn save(&self, snapshot: StateSnapshot) -> io::Result<()> {
+        // A member applies entries that only the others have flushed. If a power loss left the checkpoint ahead of the
+        // log, the member would lose all its history before the gap.
+        until_durable(&self.flush_queue).await?;
         // Save first: Raft purges the entries that `newest` covers, and a restart without the checkpoint would be slow.
         let saving = self.checkpoints.clone().save(snapshot.clone()).map(|saved| {
             if let Err(error) = saved {
@@ -85,7 +101,12 @@ impl SnapshotStore {
         } else {
             saving.await;
         }
-        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(snapshot);
+        // A newer snapshot may have arrived from the leader meanwhile.
+        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        if newest.as_ref().is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id) {
+            *newest = Some(snapshot);
+        }
+        Ok(())
     }
 
     /// Saves a snapshot from the leader as a base snapshot, because the local log cannot rebuild it.
@@ -101,7 +122,14 @@ impl SnapshotStore {
         } else {
             saving.await?;
         }
-        self.save(snapshot).await;
+        let (last, chain) = (snapshot.meta.last_log_id, snapshot.chain);
+        self.save(snapshot).await?;
+        // The local log may end with entries that were never committed. Raft purges them only after the snapshot is
+        // published, and a watch that read the log in between would deliver their changes.
+        if let Some(last) = last.filter(|last| last.index >= self.log.reader().next()) {
+            let position = Position { index: last.index, term: term_of(&last), leader: 0 };
+            self.log.purge(position, Some(chain)).map_err(io::Error::other)?;
+        }
         Ok(())
     }
 }
@@ -322,7 +350,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = StateSnapshot;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot<StateSnapshot>, io::Error> {
-        self.snapshots.save(self.snapshot.clone()).await;
+        self.snapshots.save(self.snapshot.clone()).await?;
         Ok(Snapshot { meta: self.snapshot.meta.clone(), snapshot: self.snapshot.clone() })
     }
 }

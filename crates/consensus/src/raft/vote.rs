@@ -3,19 +3,16 @@
 //! Two votes in one term could give two candidates a majority, and two leaders would overwrite each other's entries.
 //! openraft refuses a second candidate while it knows the first vote. This module makes it know that vote after a crash
 //! too: the vote is durable before the member responds, and it is read again at each start.
-use crate::raft::flush::{FlushQueue, FlushWaiter, wait};
+use crate::raft::flush::{FlushQueue, until_durable};
 use crate::raft::types::Vote;
 use crate::rpc::codec::{decode_vote, encode_vote};
 use std::io;
 use store::log::Log;
-use tokio::sync::oneshot;
 
 /// Appends the vote to the log and waits until it is durable.
 pub(super) async fn save(log: &Log, queue: &FlushQueue, vote: &Vote) -> io::Result<()> {
     log.save_vote(&encode_vote(vote)).map_err(io::Error::other)?;
-    let (sender, receiver) = oneshot::channel();
-    wait(queue, FlushWaiter::Caller(sender));
-    receiver.await.map_err(|_| io::Error::other("the log's flush thread has stopped"))?
+    until_durable(queue).await
 }
 
 /// Returns the last saved vote, or `None` if the member has never voted.
