@@ -38,7 +38,7 @@ fn a_full_disk_stops_one_member_and_loses_nothing() {
     members.found();
     let (mut acknowledged, message) = write_until_it_ends(&mut members, "m2", "before");
     println!("{message}");
-    assert!(message.contains("the disk is full") && message.contains("start it again"), "{message}");
+    assert!(message.contains("the disk is full") && message.contains("start the member again"), "{message}");
     let more = members.create("m1", "after", 20, 100);
     assert_eq!(more.len(), 20, "the others go on");
     acknowledged.extend(more);
@@ -78,7 +78,7 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     tool(&["mount", "-o", "remount,abort", &home]).expect("the file system gives up");
     let (more, message) = write_until_it_ends(&mut members, "m2", "before");
     println!("{message}");
-    assert!(message.contains("read-only") && message.contains("start it again"), "{message}");
+    assert!(message.contains("read-only") && message.contains("start the member again"), "{message}");
     acknowledged.extend(more);
     acknowledged.extend(members.create("m1", "after", 20, 100));
     assert_all_exist(&members, "m3", &acknowledged);
