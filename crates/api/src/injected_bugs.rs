@@ -46,7 +46,6 @@ bugs! {
     WakesOne "wakes-one" "an event wakes only the first of the watches that wait for it",
     GivesTwice "gives-twice" "a watch receives the last event of a batch twice",
     RingForgetsItsStart "ring-forgets-its-start" "a watch that falls behind the in-memory events skips the gap",
-    FeedsWithoutEnd "feeds-without-end" "a node that falls behind the in-memory events never finishes its sync",
     PatchesBlindly "patches-blindly" "a patch overwrites concurrent changes",
     DeletesHeld "deletes-held" "a delete ignores finalizers",
     PagesFromPresent "pages-from-present" "later pages of a list are read at the current revision",

@@ -8,6 +8,8 @@ use crate::state::{Health, MemberState};
 use api::command::Command;
 use api::revision::{Millis, Revision};
 use api::watch_event::WatchEvent;
+use futures::future::{Either, select};
+use std::pin::pin;
 use std::sync::Arc;
 use store::history::History;
 use store::log::error::LogError;
@@ -15,6 +17,7 @@ use store::log_replay::{HistoryError, LogReplay};
 use store::replay::{Line, Lines};
 use store::view::View;
 use store::watch::{Batch, RevisionTooOld, WatchFilter, Watcher};
+use tokio::sync::oneshot;
 
 fn unreadable(error: impl std::fmt::Display) -> Unavailable {
     Unavailable(format!("the past cannot be read: {error}"))
@@ -123,10 +126,48 @@ pub(crate) async fn lines(
     .await
 }
 
-/// Returns the next events of a replay, the revision that they reach, and the replay.
-fn next_events(mut replay: LogReplay) -> Result<(Vec<Arc<WatchEvent>>, Revision, LogReplay), HistoryError> {
-    let (events, through) = replay.events(REPLAY_BATCH_EVENTS)?;
-    Ok((events, through, replay))
+/// The next events of a replay, which reach up to the revision `through`.
+struct Replayed {
+    events: Vec<Arc<WatchEvent>>,
+    through: Revision,
+    replay: Box<LogReplay>,
+}
+
+impl Replayed {
+    fn next(mut replay: Box<LogReplay>) -> Result<Self, HistoryError> {
+        let (events, through) = replay.events(REPLAY_BATCH_EVENTS)?;
+        Ok(Self { events, through, replay })
+    }
+}
+
+/// Reads the events after `cursor` in a task, so that the work goes on while nobody polls the watch. Dropping the
+/// receiver cancels the task. The channel closes without a value if the events cannot be read.
+fn start_replay(
+    shared: Arc<MemberState>,
+    cursor: Revision,
+    replay: Option<Box<LogReplay>>,
+) -> oneshot::Receiver<Replayed> {
+    let (mut sender, receiver) = oneshot::channel();
+    let work = Box::pin(async move {
+        let Some(history) = shared.history() else { return Ok(None) };
+        let Some(mut replay) = replay else {
+            return rebuild(&shared, history, move |history| Replayed::next(history.replay_after(cursor)?.into()))
+                .await;
+        };
+        replay.extend(history.applied());
+        read(&shared, history, move |_| Replayed::next(replay)).await
+    });
+    rt::spawn("watch replay", async move {
+        let Either::Right((found, _)) = select(pin!(sender.closed()), work).await else { return };
+        match found {
+            Ok(Some(replayed)) => drop(sender.send(replayed)),
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(%error, "reading the log for a watch failed; the watch ends and its client must list again");
+            }
+        }
+    });
+    receiver
 }
 
 /// A watch on one member.
@@ -139,9 +180,10 @@ pub struct Watch {
 enum EventSource {
     /// Events come from memory.
     Live(Watcher),
-    /// Events come from the log, and all up to this revision were delivered. The replay is `None` after a cancelled
-    /// read.
+    /// Events come from the log, and all up to this revision were delivered. The first read creates the replay.
     Past(Revision, Option<Box<LogReplay>>),
+    /// A task reads the events after this revision from the log.
+    Replaying(Revision, oneshot::Receiver<Replayed>),
 }
 
 impl Watch {
@@ -154,7 +196,8 @@ impl Watch {
         Ok(Self { shared, filter, source })
     }
 
-    /// Waits for the next events, which arrive in order and without gaps. The future is safe to cancel.
+    /// Waits for the next events, which arrive in order and without gaps. Cancelling the future loses neither events
+    /// nor progress.
     ///
     /// # Errors
     /// `RevisionTooOld` if retention has passed the cursor, or the log cannot be read.
@@ -169,55 +212,31 @@ impl Watch {
                         Err(_) => self.source = EventSource::Past(watcher.cursor(), None),
                     }
                 }
-                EventSource::Past(..) => {
-                    // In a box, because every watcher creates the future of `next` for every event.
-                    let batch = Box::pin(self.read_from_log()).await?;
-                    if !batch.events.is_empty() {
-                        return Ok(batch);
+                EventSource::Past(cursor, replay) => {
+                    self.source = match self.shared.hub.watch(self.filter.clone(), *cursor) {
+                        Ok(watcher) => EventSource::Live(watcher),
+                        Err(_) => {
+                            EventSource::Replaying(*cursor, start_replay(self.shared.clone(), *cursor, replay.take()))
+                        }
+                    };
+                }
+                EventSource::Replaying(cursor, replayed) => {
+                    let Ok(Replayed { mut events, through, replay }) = replayed.await else {
+                        self.source = EventSource::Past(*cursor, None);
+                        return Err(RevisionTooOld { oldest: oldest(&self.shared) });
+                    };
+                    let through = through.max(*cursor);
+                    self.source = EventSource::Past(through, Some(replay));
+                    events.retain(|event| self.filter.matches(event));
+                    if !events.is_empty() {
+                        return Ok(Batch { events, through });
                     }
                 }
             }
         }
     }
 
-    /// Reads the next events from the log. Switches to memory as soon as the events there reach back to the cursor.
-    async fn read_from_log(&mut self) -> Result<Batch, RevisionTooOld> {
-        let EventSource::Past(cursor, replay) = &mut self.source else {
-            return Ok(Batch { events: Vec::new(), through: self.cursor() });
-        };
-        let cursor = *cursor;
-        if let Ok(watcher) = self.shared.hub.watch(self.filter.clone(), cursor) {
-            self.source = EventSource::Live(watcher);
-            return Ok(Batch { events: Vec::new(), through: cursor });
-        }
-        let behind = || RevisionTooOld { oldest: oldest(&self.shared) };
-        let Some(history) = self.shared.history() else { return Err(behind()) };
-        let found = match replay.take() {
-            Some(mut replay) => {
-                let on = move |history: &History| {
-                    replay.extend(history.applied());
-                    next_events(*replay)
-                };
-                read(&self.shared, history, on).await
-            }
-            None => rebuild(&self.shared, history, move |history| next_events(history.replay_after(cursor)?)).await,
-        };
-        let (events, through, replay) = match found {
-            Ok(Some(found)) => found,
-            Ok(None) => return Err(behind()),
-            Err(error) => {
-                tracing::warn!(%error, "reading the log for a watch failed; the watch ends and its client must list again");
-                return Err(behind());
-            }
-        };
-        let through = through.max(cursor);
-        let wanted: Vec<Arc<WatchEvent>> = events.into_iter().filter(|event| self.filter.matches(event)).collect();
-        self.source = EventSource::Past(through, Some(Box::new(replay)));
-        Ok(Batch { events: wanted, through })
-    }
-
-    /// Whether the next events are in memory. Otherwise `next` reads the log, and makes no progress if it is cancelled
-    /// after each poll.
+    /// Whether the next events are in memory. Otherwise `next` replays the log, which can take seconds.
     #[must_use]
     pub fn in_memory(&self) -> bool {
         matches!(self.source, EventSource::Live(_))
@@ -228,7 +247,7 @@ impl Watch {
     pub fn cursor(&self) -> Revision {
         match &self.source {
             EventSource::Live(watcher) => watcher.cursor(),
-            EventSource::Past(cursor, _) => *cursor,
+            EventSource::Past(cursor, _) | EventSource::Replaying(cursor, _) => *cursor,
         }
     }
 }
@@ -242,8 +261,7 @@ mod tests {
     use futures::FutureExt as _;
     use serde_json::json;
 
-    #[tokio::test]
-    async fn a_past_waits_while_others_are_rebuilt() {
+    fn member_with_two_objects() -> Arc<MemberState> {
         let standalone = StandaloneMember::default();
         let shared = MemberState::standalone(standalone.history());
         for name in ["a", "b"] {
@@ -255,6 +273,31 @@ mod tests {
             let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));
             standalone.submit(&shared, Command { id, actor, agent, cause, read, note, writes }).expect("it is written");
         }
+        Arc::new(shared)
+    }
+
+    #[tokio::test]
+    async fn a_watch_that_reads_the_log_makes_progress_although_each_call_is_cancelled() {
+        let shared = member_with_two_objects();
+        shared.hub.skip_to(Revision(2));
+        let mut watch = Watch::new(shared.clone(), WatchFilter::default(), Revision(0)).expect("the log is kept");
+        let places = u32::try_from(REBUILDS_MAX).expect("few");
+        for _ in 0..100 {
+            // No replay can start during a call.
+            let others = shared.rebuilding.acquire_many(places).await.expect("never closed");
+            if let Some(batch) = watch.next().now_or_never() {
+                assert_eq!(batch.expect("the log is read").events.len(), 2);
+                return;
+            }
+            drop(others);
+            rt::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        panic!("the watch delivered nothing");
+    }
+
+    #[tokio::test]
+    async fn a_past_waits_while_others_are_rebuilt() {
+        let shared = member_with_two_objects();
         let places = u32::try_from(REBUILDS_MAX).expect("few");
         let others = shared.rebuilding.clone().acquire_many_owned(places).await.expect("never closed");
         let mut past = Box::pin(view_at(&shared, Revision(1)));

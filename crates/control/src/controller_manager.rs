@@ -102,14 +102,17 @@ async fn run_term(
         // Let other tasks run, even if the queue is never empty.
         tokio::task::yield_now().await;
         let busy = queue.has_ready() && queue.in_flight() < DECISIONS_IN_FLIGHT_MAX;
-        match wait(&mut watch, &mut completed, busy, pause(&queue, now)).await {
+        let first = match wait(&mut watch, &mut completed, busy, pause(&queue, now)).await {
             LoopEvent::Events(Err(_)) => return "the watch fell behind the log",
-            LoopEvent::Events(Ok(batch)) => enqueue_affected(member, &reconcilers, &mut queue, &batch),
-            LoopEvent::Completed(completion) => {
-                let now = Millis(rt::wall());
-                queue.finished(&completion.item, completion.wake_at, completion.result, now);
+            LoopEvent::Events(Ok(batch)) => {
+                enqueue_affected(member, &reconcilers, &mut queue, &batch);
+                None
             }
-            LoopEvent::Timeout => {}
+            LoopEvent::Completed(completion) => Some(completion),
+            LoopEvent::Timeout => None,
+        };
+        for completion in first.into_iter().chain(std::iter::from_fn(|| completed.try_recv().ok())) {
+            queue.finished(&completion.item, completion.wake_at, completion.result, Millis(rt::wall()));
         }
     }
 }
@@ -261,12 +264,12 @@ async fn wait(
     let mut events = std::pin::pin!(watch.next());
     let mut pause = std::pin::pin!(rt::sleep(pause));
     std::future::poll_fn(|context| {
-        // The order matters: a completion frees a key, and events should be queued before the next decision.
-        if let Poll::Ready(Some(completion)) = completed.poll_recv(context) {
-            return Poll::Ready(LoopEvent::Completed(completion));
-        }
+        // Events come first. Otherwise a steady stream of completions makes the watch fall behind the events in memory.
         if let Poll::Ready(batch) = events.as_mut().poll(context) {
             return Poll::Ready(LoopEvent::Events(batch));
+        }
+        if let Poll::Ready(Some(completion)) = completed.poll_recv(context) {
+            return Poll::Ready(LoopEvent::Completed(completion));
         }
         if busy {
             return Poll::Ready(LoopEvent::Timeout);

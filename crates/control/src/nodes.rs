@@ -16,7 +16,6 @@ mod writes;
 use crate::limits::{HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, SESSIONS_MAX, THROUGH_EVERY, THROUGH_PAUSE_MIN};
 use crate::peers::Peers;
 use crate::stop::Stop;
-use api::injected_bugs::{Bug, injected};
 use api::object::key::Key;
 use api::revision::{Millis, Revision};
 use api::usage::UsageReport;
@@ -197,7 +196,7 @@ impl Nodes {
         let view = self.member.linearizable().await.map_err(|error| LinkError::Closed(error.0))?;
         // A full resync is cheap, so history that has left memory is not read from the log.
         let known = (seen > Revision(0) && seen <= view.revision()).then(|| self.watch(node, seen).ok()).flatten();
-        let known = known.filter(|known| known.in_memory() || injected(Bug::FeedsWithoutEnd));
+        let known = known.filter(Watches::in_memory);
         let full = known.is_none();
         let mut watches = match known {
             Some(watches) => watches,
@@ -293,8 +292,8 @@ impl Watches {
                             keys.extend(batch.events.iter().map(|event| event.object.key.clone()));
                             some = true;
                         }
-                        // The watch fell behind the history in memory, and would restart its log read on each poll.
-                        Poll::Pending if !watch.in_memory() && !injected(Bug::FeedsWithoutEnd) => {
+                        // The watch fell behind the history in memory. A full resync is cheaper than a replay.
+                        Poll::Pending if !watch.in_memory() => {
                             return Poll::Ready(Err(RevisionTooOld { oldest: watch.cursor() }));
                         }
                         Poll::Pending => {}
