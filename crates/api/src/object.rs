@@ -173,6 +173,13 @@ impl Object {
         raw::get(&self.bytes, path).is_some_and(|json| str::from_utf8(json).is_ok_and(|json| json.contains(text)))
     }
 
+    /// Whether `text` is the text of the object's body.
+    #[must_use]
+    pub fn has_text(&self, text: &[u8]) -> bool {
+        let (start, end) = (self.hole.0 as usize, self.hole.1 as usize);
+        text.strip_prefix(&self.bytes[..start]) == Some(&self.bytes[end..])
+    }
+
     /// The body as it was submitted.
     #[must_use]
     pub fn body(&self) -> Body {

@@ -9,8 +9,11 @@ use crate::id::Id;
 use crate::pod::template::Templates;
 use crate::pod::{PodInfo, pod_id};
 use crate::profile::configuration::{CONFIG_MAP, Configuration};
+use api::command::{Change, Condition};
+use api::decision::Decision;
 use api::object::Object;
 use api::object::key::Key;
+use api::revision::Revision;
 use api::selector::LabelSelector;
 use queue::Queue;
 use std::collections::BTreeMap;
@@ -22,6 +25,8 @@ use store::view::{ResourceSubset, View};
 pub struct Cache {
     seen: ResourceSubset,
     templates: Templates,
+    /// The texts of the pods that the last decision gave a node, by the revision that they replace.
+    expected: BTreeMap<Revision, Vec<u8>>,
     pub(crate) pods: BTreeMap<Id, Arc<PodInfo>>,
     pub(crate) configuration: Configuration,
     pub(crate) cluster: Cluster,
@@ -85,13 +90,33 @@ impl Cache {
             }
         }
         self.seen = current;
+        self.expected.clear();
+    }
+
+    /// Remembers the decision's binds, so that the next decision need not read these pods again.
+    pub(crate) fn expect_binds(&mut self, decision: &Decision) {
+        let writes = decision.commands.iter().flat_map(|command| &command.writes);
+        self.expected.extend(writes.filter_map(|write| match (write.condition, &write.change) {
+            (Condition::Revision(revision), Change::Put(body)) if body.facet.field("spec.nodeName").is_some() => {
+                Some((revision, body.text.to_vec()))
+            }
+            _ => None,
+        }));
     }
 
     fn set_pod(&mut self, key: &Key, object: Option<&Arc<Object>>) {
-        let new = object.and_then(|object| PodInfo::read(object, &mut self.templates)).map(Arc::new);
+        let id = pod_id(key);
+        let read = |object: &Arc<Object>| {
+            let pending = self.pods.get(&id).filter(|old| old.node.is_none());
+            pending
+                .filter(|old| self.expected.get(&old.object.revision).is_some_and(|text| object.has_text(text)))
+                .and_then(|old| old.after_bind(object))
+                .or_else(|| PodInfo::read(object, &mut self.templates))
+        };
+        let new = object.and_then(read).map(Arc::new);
         let old = match &new {
-            Some(pod) => self.pods.insert(pod.id, pod.clone()),
-            None => self.pods.remove(&pod_id(key)),
+            Some(pod) => self.pods.insert(id, pod.clone()),
+            None => self.pods.remove(&id),
         };
         for (pod, sign) in [(old, -1), (new, 1)] {
             let Some(pod) = pod else { continue };

@@ -57,6 +57,7 @@ pub fn decide(context: Context<'_>, cache: &mut Cache) -> Decision {
     let mut taken = std::mem::take(cache);
     taken.follow(context.view);
     let decision = Pass::new(context, &mut taken, Search::Indexed).decide();
+    taken.expect_binds(&decision);
     *cache = taken;
     decision
 }

@@ -3,11 +3,15 @@
 //! The limits of a decision count work by rule, never by a clock or by cache misses, so all members stop at the same pod.
 
 /// Binds or commands after which a decision ends. The next decision continues with the rest of the queue.
-pub const BINDS_MAX: usize = 128;
+pub const BINDS_MAX: usize = 96;
 /// Pods that one decision marks as unschedulable.
 pub const REFUSALS_MAX: usize = 16;
 /// Binds of one decision that get a `Scheduled` Event.
 pub const SCHEDULED_EVENTS_MAX: usize = 16;
+/// The same while more than `BACKLOG_PODS` are pending. An Event costs about as much as a bind.
+pub const SCHEDULED_EVENTS_MAX_IN_BACKLOG: usize = 4;
+/// The length of kube-scheduler's queue of Events, beyond which it drops them.
+pub const BACKLOG_PODS: u64 = 1_000;
 /// Node visits after which a decision starts no further class of pods. Each class counts all of its nodes once.
 pub const NODE_VISITS_MAX: usize = 10_000;
 /// Bytes of the objects in one command: half of a log entry.

@@ -76,12 +76,11 @@ impl PodInfo {
             return None;
         }
         let template = templates.get(&excerpt.template);
-        let labels = object.facet.labels.iter().flat_map(|(key, value)| [key.as_bytes(), value.as_bytes()]);
         let namespace = &object.key.namespace;
         let mut pod = Self {
             id: pod_id(&object.key),
             object: object.clone(),
-            cohort: Id::of([&template.id.bytes()[..], &[u8::from(terminating)]].into_iter().chain(labels)),
+            cohort: cohort(&template, object),
             template,
             claims: Vec::new(),
             group: string(excerpt.group).map(|name| Key::new(pod_group::RESOURCE, namespace, &name)),
@@ -98,6 +97,22 @@ impl PodInfo {
             pod.pending = PendingState::read(&pod, &excerpt);
         }
         Some(pod)
+    }
+
+    /// Gives the result of `read` without reading the JSON. `object` must be the result of binding this pending pod.
+    /// Returns `None` if the labels that the binding added may change the template.
+    pub(crate) fn after_bind(&self, object: &Arc<Object>) -> Option<Self> {
+        let same_labels = self.object.facet.labels == object.facet.labels;
+        (same_labels || !self.template.reads_labels).then(|| Self {
+            object: object.clone(),
+            template: self.template.clone(),
+            cohort: if same_labels { self.cohort } else { cohort(&self.template, object) },
+            claims: self.claims.clone(),
+            group: self.group.clone(),
+            node: node_name(object).map(Id::of_text),
+            pending: PendingState::default(),
+            ..*self
+        })
     }
 
     pub(crate) fn priority(&self) -> i64 {
@@ -149,6 +164,11 @@ impl PendingState {
             unschedulable: condition.map(read).map(Box::new),
         }
     }
+}
+
+fn cohort(template: &Template, pod: &Object) -> Id {
+    let labels = pod.facet.labels.iter().flat_map(|(key, value)| [key.as_bytes(), value.as_bytes()]);
+    Id::of([&template.id.bytes()[..], &[u8::from(pod.facet.deleting.is_some())]].into_iter().chain(labels))
 }
 
 pub(crate) fn pod_id(key: &Key) -> Id {

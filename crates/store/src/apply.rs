@@ -159,12 +159,7 @@ fn perform(
 
 /// A write that changes nothing gets no new revision, as in Kubernetes.
 fn unchanged(before: &Object, write: &Write) -> bool {
-    let Change::Put(body) = &write.change else { return false };
-    let (start, end) = (before.hole.0 as usize, before.hole.1 as usize);
-    body.hole == before.hole.0
-        && body.text.len() == start + (before.bytes.len() - end)
-        && body.text[..start] == before.bytes[..start]
-        && body.text[start..] == before.bytes[end..]
+    matches!(&write.change, Change::Put(body) if body.hole == before.hole.0 && before.has_text(&body.text))
 }
 
 /// Derives a UUID (RFC 9562, version 8) from the log position, so that it is the same on every member and in every

@@ -3,7 +3,8 @@ use super::writes;
 use crate::cluster::Cluster;
 use crate::cluster::node::NodeInfo;
 use crate::limits::{
-    BINDS_MAX, MESSAGE_MILLIS, MESSAGE_MILLIS_MAX, MESSAGE_MILLIS_PER_POD, REFUSALS_MAX, SCHEDULED_EVENTS_MAX,
+    BACKLOG_PODS, BINDS_MAX, MESSAGE_MILLIS, MESSAGE_MILLIS_MAX, MESSAGE_MILLIS_PER_POD, REFUSALS_MAX,
+    SCHEDULED_EVENTS_MAX, SCHEDULED_EVENTS_MAX_IN_BACKLOG,
 };
 use crate::pod::{PodInfo, nominated_node_name};
 use crate::preemption::Budgets;
@@ -46,12 +47,15 @@ pub(super) struct Commands<'a> {
     pub(super) binds: usize,
     refusals: usize,
     message_pause: u64,
+    events_max: usize,
 }
 
 impl<'a> Commands<'a> {
     pub(super) fn new(context: Context<'a>, pending_pods: u64) -> Self {
         let message_pause = (pending_pods * MESSAGE_MILLIS_PER_POD).clamp(MESSAGE_MILLIS, MESSAGE_MILLIS_MAX);
-        Self { context, decision: Decision::idle(), binds: 0, refusals: 0, message_pause }
+        let events_max =
+            if pending_pods > BACKLOG_PODS { SCHEDULED_EVENTS_MAX_IN_BACKLOG } else { SCHEDULED_EVENTS_MAX };
+        Self { context, decision: Decision::idle(), binds: 0, refusals: 0, message_pause, events_max }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -72,7 +76,7 @@ impl<'a> Commands<'a> {
     pub(super) fn bind(&mut self, pod: &PodInfo, node: &NodeInfo, writes: &mut Vec<Write>) -> bool {
         let Some(write) = writes::bind(self.context, pod, node) else { return false };
         writes.push(write);
-        if self.binds < SCHEDULED_EVENTS_MAX {
+        if self.binds < self.events_max {
             writes.extend(writes::scheduled_event(self.context, pod, node));
         }
         self.binds += 1;

@@ -31,6 +31,8 @@ pub(crate) struct Template {
     pub(crate) disks: Vec<InlineDisk>,
     pub(crate) images: Vec<Id>,
     pub(crate) containers: usize,
+    /// The pod uses `matchLabelKeys` or `mismatchLabelKeys`.
+    pub(crate) reads_labels: bool,
     pub(crate) node_selector: Option<LabelSelector>,
     pub(crate) tolerations: Vec<Value>,
     pub(crate) terms: Vec<AffinityTerm>,
@@ -83,6 +85,7 @@ impl Template {
             disks: volumes.iter().flat_map(inline_disks).collect(),
             images: images.filter_map(Value::as_str).map(image_id).collect(),
             containers: containers().count(),
+            reads_labels: !pod["metadata"]["labels"].is_null(),
             node_selector: spec["nodeSelector"].is_object().then(|| LabelSelector::of_map(&spec["nodeSelector"])),
             tolerations: list(spec, "/tolerations").to_vec(),
             terms: affinity_terms(pod),
