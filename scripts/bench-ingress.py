@@ -6,6 +6,7 @@ import base64, json, os, re, shutil, signal, subprocess, sys, tempfile, time, ur
 from pathlib import Path
 
 CONNECTIONS, CHANGE_SECONDS, ROLLOUT_EVERY, REST_STEPS = 32, 0.14, 25, 25
+CORES = sorted(os.sched_getaffinity(0))
 ADDRESS, IMAGE, PROXY_USER = "10.203.0.1", "localhost/proxies:local", 65532
 CORE, SYSTEM = "api/v1/namespaces/default", "api/v1/namespaces/kube-system"
 DEPLOYMENTS, INGRESSES = "apis/apps/v1/namespaces/default/deployments", "apis/networking.k8s.io/v1/namespaces/default/ingresses"
@@ -14,6 +15,11 @@ server { listen 8080 backlog=4096; return 200 %s; } }""" % (
     " ".join(f"{module}_temp_path /tmp;" for module in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]), "x" * 100)
 SUMMARY = """done = function(all, latency) local e = all.errors
 print(all.requests, all.duration, latency:percentile(99), e.connect + e.read + e.write + e.status + e.timeout) end"""
+
+
+def on_cores(cores):
+    """wrk polls without a pause during a TLS handshake, which delays a proxy on the same core."""
+    return ["taskset", "-c", ",".join(map(str, cores))]
 
 
 def must(*words):
@@ -111,7 +117,7 @@ def load(name, url, steps, changing, reconnect=False, pod=None):
     time.sleep(0.5)
     applied = lambda: api("GET", f"{SYSTEM}/pods/{pod}/log").count("configuration applied") if pod else 0
     headers, before, memory, began = ["-H", "Connection: close"] * reconnect, applied(), 0, time.time()
-    wrk = subprocess.Popen(["wrk", "-t1", f"-c{CONNECTIONS}", "-d1h", "--timeout=5s", "-s", "summary.lua", *headers, url], stdout=subprocess.PIPE, text=True)
+    wrk = subprocess.Popen([*on_cores(CORES[:1]), "wrk", "-t1", f"-c{CONNECTIONS}", "-d1h", "--timeout=5s", "-s", "summary.lua", *headers, url], stdout=subprocess.PIPE, text=True)
     for step in range(steps):
         if changing:
             change(step, 3 if pod else 1)
@@ -131,7 +137,7 @@ def load(name, url, steps, changing, reconnect=False, pod=None):
 def compare(changes):
     print(f"""## Ingress and Services
 
-wrk keeps {CONNECTIONS} connections busy with GETs of 100 bytes from NGINX pods. It shares {os.cpu_count()} cores with the cluster, the proxy and the pods.
+wrk keeps {CONNECTIONS} connections busy with GETs of 100 bytes from NGINX pods. It has one of the {len(CORES)} cores; the cluster, the proxy and the pods share the rest.
 Changes come every {CHANGE_SECONDS * 1000:.0f} ms: endpoints, rule and certificate in turn (only endpoints for the Service), and every {ROLLOUT_EVERY}th also starts a rolling update.
 A proxy combines changes that arrive during a reload; the number of configurations that it loaded is in brackets.
 Memory is the highest sampled PSS of the proxy's container, which always includes `rutter ingress`. NGINX closes idle connections at each reload.
@@ -158,7 +164,7 @@ def measure(rutter, changes):
     Path("summary.lua").write_text(SUMMARY)
     must(Path(__file__).parent / "ingress-image", "image.tar")
     kubectl = shutil.which(Path(rutter).parent / "../tools/kubectl-1.35") or "kubectl"
-    cluster = start("The cluster is up", rutter, "up", "--members", "1", "--dir", "cluster")
+    cluster = start("The cluster is up", *on_cores(CORES[1:] or CORES), rutter, "up", "--members", "1", "--dir", "cluster")
     try:
         must(rutter, "image", "load", "--dir", "cluster", "image.tar")
         start("Starting to serve", kubectl, "--kubeconfig", "cluster/kubeconfig", "proxy")
