@@ -4,9 +4,9 @@ use crate::framework::controller::Controller;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
-use crate::framework::pods::{Pod, from_template, generate_name};
+use crate::framework::pods::{Pod, Prototype, from_template, generate_name};
 use crate::framework::quota::allowed_count;
-use crate::framework::writes::{begin_deletion, create, renamed, replace, size_bytes};
+use crate::framework::writes::{begin_deletion, replace, size_bytes};
 use crate::framework::{binds, events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
 use api::command::Write;
@@ -257,7 +257,7 @@ impl ReplicaSetSync<'_> {
         let generated = std::iter::repeat_with(|| generate_name(view, "pods", namespace, &prefix, uid, &mut number));
         let mut seen = BTreeSet::new();
         let mut unique = generated.filter(|name| seen.insert(name.clone())).peekable();
-        // The pods differ only in their names, so admission, the quota check and encoding run once.
+        // The pods differ only in generated names, so admission, the quota check and encoding run once.
         let Some(name) = unique.peek() else { return 0 };
         let pod = match from_template(view, &template, namespace, name, &prefix, &prefix, self.sets.owner(self.object))
         {
@@ -269,10 +269,10 @@ impl ReplicaSetSync<'_> {
         };
         let (count, error) = allowed_count(view, "pods", &pod, count);
         self.refused = error.map(|error| format!("pods {prefix:?} is forbidden: {error}"));
-        let Some(first) = create("pods", &pod) else { return 0 };
+        let Some(prototype) = Prototype::new(&template, &pod) else { return 0 };
         let mut names = Vec::with_capacity(count);
         for name in unique.take(count) {
-            self.put(renamed(&first, &name));
+            self.put(prototype.replica(&name));
             names.push(name);
             if self.bytes >= COMMAND_BYTES {
                 break;

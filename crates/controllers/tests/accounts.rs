@@ -26,12 +26,10 @@ fn pods_are_made_once_their_account_is_there() {
     cluster.settle();
     let pods = cluster.active("default");
     assert_eq!(pods.len(), 2);
-    // The pods of one batch share the volume's name, which only has to be unique inside a pod.
-    for pod in &pods {
-        let volume = pod["spec"]["volumes"][0]["name"].as_str().expect("a volume");
-        assert!(volume.starts_with("kube-api-access-"), "{volume}");
-        assert_eq!(pod["spec"]["containers"][0]["volumeMounts"][0]["name"], volume);
-    }
+    let volume = pods[0]["spec"]["volumes"][0]["name"].as_str().expect("a volume");
+    assert!(volume.starts_with("kube-api-access-"), "{volume}");
+    assert_eq!(pods[0]["spec"]["containers"][0]["volumeMounts"][0]["name"], volume);
+    assert_ne!(pods[1]["spec"]["volumes"][0]["name"], volume);
 }
 
 #[test]
@@ -58,4 +56,26 @@ fn a_secret_with_a_token_is_deleted_with_its_account() {
     cluster.delete(ACCOUNTS, "default", "robot", "");
     cluster.settle();
     assert_eq!(names(&cluster), ["plain"]);
+}
+
+#[test]
+fn all_containers_of_a_replica_mount_its_token_volume_and_the_templates_volumes_keep_their_names() {
+    for (own, volumes) in [("scratch", 2), ("kube-api-access-given", 1)] {
+        let (mut cluster, mut set) = (Cluster::new(1), replica_set("web", 3));
+        set["spec"]["template"]["spec"]["volumes"] = json!([{"name": own, "emptyDir": {}}]);
+        set["spec"]["template"]["spec"]["initContainers"] = json!([{"name": "i", "image": "one"}]);
+        cluster.create("replicasets.apps", set);
+        cluster.settle();
+        assert_eq!(cluster.active("default").len(), 3);
+        for pod in cluster.view().list("pods", None) {
+            let value = pod.value();
+            let spec = &value["spec"];
+            assert_eq!(value["metadata"]["name"], *pod.key.name);
+            assert_eq!(spec["volumes"][0]["name"], own);
+            assert_eq!(spec["volumes"].as_array().map(Vec::len), Some(volumes));
+            for containers in ["initContainers", "containers"] {
+                assert_eq!(spec[containers][0]["volumeMounts"][0]["name"], spec["volumes"][volumes - 1]["name"]);
+            }
+        }
+    }
 }

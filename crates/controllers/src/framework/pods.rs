@@ -1,9 +1,12 @@
 //! Reads the pod fields that controllers need, generates names, and builds pods from templates.
 use crate::framework::objects::admit;
+use crate::framework::writes::create;
+use api::command::{Change, Write};
 use api::kinds::core::pod::conditions::POD_READY;
-use api::object::{Object, Uid};
+use api::object::key::Key;
+use api::object::{Body, Object, Uid};
 use api::revision::{Millis, Revision};
-use api::unstructured::{at, set};
+use api::unstructured::{at, list, set};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -123,6 +126,8 @@ impl Pod {
 
 /// The alphabet of apimachinery's `rand.String`. It has no vowels, to avoid offensive words.
 const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
+/// The generated end of the name of a pod, and of its token volume.
+const SUFFIX_BYTES: usize = 5;
 
 /// Hashes `parts` to `length` characters. The result must stay the same in all versions.
 pub(crate) fn hash_suffix(parts: &[&[u8]], length: usize) -> String {
@@ -152,7 +157,7 @@ pub(crate) fn generate_name(
     loop {
         let Revision(revision) = view.revision();
         let parts: [&[u8]; 3] = [&owner.0.to_le_bytes(), &revision.to_le_bytes(), &count.to_le_bytes()];
-        let name = format!("{prefix}{}", hash_suffix(&parts, 5));
+        let name = format!("{prefix}{}", hash_suffix(&parts, SUFFIX_BYTES));
         *count += 1;
         if view.get(resource, namespace, &name).is_none() {
             return name;
@@ -187,6 +192,43 @@ pub(crate) fn from_template(
     set(&mut pod, &["metadata", "ownerReferences"], vec![owner]);
     admit(view, "pods", display_name, &mut pod)?;
     Ok(pod)
+}
+
+/// An admitted and encoded pod. Its replicas differ from it only in the suffix of their name and of their token volume's name.
+pub(crate) struct Prototype {
+    write: Write,
+    /// The offset of each suffix in the JSON.
+    suffixes: Vec<usize>,
+}
+
+impl Prototype {
+    /// `pod` was built from `template`, with a name from `generate_name`. Returns `None` if it cannot be encoded.
+    pub(crate) fn new(template: &Value, pod: &Value) -> Option<Self> {
+        let write = create("pods", pod)?;
+        let Change::Put(body) = &write.change else { return None };
+        let json = str::from_utf8(&body.text).ok()?;
+        let name_field = |named: &Value| format!("\"name\":{}", named["name"]);
+        let suffix_of = |(start, field): (usize, &str)| start + field.len() - "\"".len() - SUFFIX_BYTES;
+        let mut suffixes = vec![suffix_of(json.match_indices(&name_field(&pod["metadata"])).next()?)];
+        // The token volume is the only volume that admission appends. A volume of the template keeps its name.
+        if let Some(token) = list(pod, "/spec/volumes").get(list(template, "/spec/volumes").len()) {
+            let spec = json.find("\"spec\":{")?;
+            suffixes.extend(json.match_indices(&name_field(token)).map(suffix_of).filter(|offset| *offset > spec));
+        }
+        Some(Self { write, suffixes })
+    }
+
+    /// Creates a replica. `name` was generated from the same prefix as the prototype's name.
+    pub(crate) fn replica(&self, name: &str) -> Option<Write> {
+        let Change::Put(body) = &self.write.change else { return None };
+        let (mut json, suffix) = (body.text.to_vec(), name.as_bytes().last_chunk::<SUFFIX_BYTES>()?);
+        for &offset in &self.suffixes {
+            json[offset..offset + SUFFIX_BYTES].copy_from_slice(suffix);
+        }
+        let key = Key { name: name.into(), ..self.write.key.clone() };
+        let change = Change::Put(Body { text: json.into(), ..body.clone() });
+        Some(Write { key, condition: self.write.condition, change })
+    }
 }
 
 #[cfg(test)]

@@ -5,9 +5,8 @@ use crate::limits::{COMMAND_BYTES, SWEEP_WRITES};
 use api::command::{Change, Condition, Write};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::strategy::GraceSeconds;
-use api::object::edit::{self, Edit};
+use api::object::Object;
 use api::object::key::Key;
-use api::object::{Body, Object};
 use api::revision::Millis;
 use api::unstructured::{list, number, set, text, unset};
 use serde_json::Value;
@@ -16,14 +15,6 @@ use serde_json::Value;
 pub(crate) fn create(resource: &str, value: &Value) -> Option<Write> {
     let key = Key::new(resource, text(value, "/metadata/namespace"), text(value, "/metadata/name"));
     Some(Write { key, condition: Condition::Absent, change: Change::Put(body(resource, value)?) })
-}
-
-/// Returns a copy of a write from `create` for another name, without encoding the object again.
-pub(crate) fn renamed(write: &Write, name: &str) -> Option<Write> {
-    let Change::Put(body) = &write.change else { return None };
-    let text = edit::apply(&body.text, &[("metadata", Edit::Within(&[("name", Edit::Text(name))]))])?.into();
-    let key = Key { name: name.into(), ..write.key.clone() };
-    Some(Write { key, condition: write.condition, change: Change::Put(Body { text, ..body.clone() }) })
 }
 
 /// Replaces `object` with `value`. Returns `None` if nothing changes or `value` cannot be encoded.
