@@ -256,6 +256,22 @@ fn a_second_autoscaler_and_the_switch_each_stop_scaling_until_they_are_removed()
 }
 
 #[test]
+fn many_autoscalers_of_one_target_name_only_two_and_a_further_one_rewrites_none() {
+    let Scaled(mut cluster) = Scaled::new(2, json!({}));
+    (10..40).for_each(|number| cluster.create(RESOURCE, autoscaler(&format!("a{number}"), json!({}))));
+    cluster.settle();
+    let before = cluster.list(RESOURCE, "default");
+    for autoscaler in &before {
+        let active = api::kinds::conditions::find(autoscaler, "ScalingActive").expect("a condition");
+        assert_eq!(active["reason"], "AmbiguousSelector");
+        assert_eq!(active["message"], "the autoscalers a10, a11 have the same target; delete all but one");
+    }
+    cluster.create(RESOURCE, autoscaler("z", json!({})));
+    cluster.settle();
+    assert_eq!(cluster.list(RESOURCE, "default")[..31], before);
+}
+
+#[test]
 fn edited_annotations_cannot_break_the_bounds() {
     let mut web = Scaled::new(2, json!({"maxReplicas": 3}));
     let (huge, one) = (json!({"pods": u32::MAX, "requests": 0}), json!({"pods": 0, "requests": u64::MAX}));
