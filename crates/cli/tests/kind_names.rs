@@ -106,7 +106,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/ingress/proxy.rs", "Service", "finds the kind whose allocator it calls"),
     ("controllers/src/job.rs", "Pod", WORKLOAD),
     ("controllers/src/namespace.rs", "Pod", "deletes a namespace's pods before its other objects"),
-    ("controllers/src/node_ipam.rs", "Node", WATCHES),
+    ("controllers/src/node_ipam.rs", "ConfigMap Event Node", WATCHES),
     ("controllers/src/node_lease.rs", "Lease Namespace Node", WATCHES),
     ("controllers/src/node_lifecycle.rs", "Node Pod", WATCHES),
     ("controllers/src/persistent_volume.rs", "Node PersistentVolumeClaim Pod StorageClass", WATCHES),

@@ -1,8 +1,12 @@
-//! Allocates each node's pod CIDR: the lowest free /24 from 10.244.0.0 to 10.255.255.255 (upstream: `nodeipam`). All
-//! nodes share one key, so no CIDR is allocated twice.
+//! Allocates each node's pod CIDR: the lowest free /24 from 10.244.0.0 to 10.255.255.255 (upstream: `nodeipam`).
+//!
+//! One key makes all allocations, so no CIDR is allocated twice. Its decision reads all nodes, so it runs only if a CIDR
+//! may be free. A ConfigMap exists while none is; a further node then only gets an Event, under the node's own key.
 use crate::framework::controller::Controller;
-use crate::framework::writes::replace;
+use crate::framework::events;
+use crate::framework::writes::{create, remove, replace};
 use api::decision::Decision;
+use api::event_recorder::{KubernetesEvent, reference};
 use api::injected_bugs::{Bug, injected};
 use api::object::key::Key;
 use api::object::{Object, raw};
@@ -16,25 +20,56 @@ use store::view::View;
 const RESOURCE: &str = "nodes";
 /// The second octet of the CIDRs. This is enough for 3,072 nodes.
 const SECOND: std::ops::RangeInclusive<u8> = 244..=255;
+/// The namespace and name of the ConfigMap that exists while no CIDR is free.
+const EXHAUSTED: (&str, &str) = ("kube-system", "pod-cidrs-exhausted");
+const NOT_AVAILABLE: KubernetesEvent<'static> = KubernetesEvent {
+    component: "cidrAllocator",
+    warning: true,
+    reason: "CIDRNotAvailable",
+    message: "all 3072 pod CIDRs from 10.244.0.0 to 10.255.255.255 are in use; delete a Node that has one, \
+        or set spec.podCIDR and spec.podCIDRs of the waiting Node to an unused range outside of these",
+};
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_ipam", keys, all, decide };
 
+fn allocator() -> Key {
+    Key::new(RESOURCE, "", "")
+}
+
+fn exhausted(view: &View) -> Option<&Object> {
+    view.get("configmaps", EXHAUSTED.0, EXHAUSTED.1).map(AsRef::as_ref)
+}
+
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
+    let (object, key) = (&event.object, &event.object.key);
     // A pod CIDR never changes. Only a new node needs one, and only a deleted node frees one.
-    let matters = &*event.object.key.resource == RESOURCE
-        && match event.event_type {
-            EventType::Added => ranges(&event.object).next().is_none(),
-            EventType::Modified => false,
-            EventType::Deleted => true,
-        };
-    if matters { all(view) } else { Vec::new() }
+    match (&*key.resource, event.event_type) {
+        (RESOURCE, EventType::Added) if waits(object) => vec![exhausted(view).map_or_else(allocator, |_| key.clone())],
+        (RESOURCE, EventType::Deleted) if ranges(object).any(is_in_pool) => vec![allocator()],
+        ("configmaps", _) if (&*key.namespace, &*key.name) == EXHAUSTED => all(view),
+        // An expired Event is recorded again. Its name is that of its object, a dot and a hash.
+        ("events", EventType::Deleted) if exhausted(view).is_some() => {
+            key.name.rsplit_once('.').map(|(node, _)| Key::new(RESOURCE, "", node)).into_iter().collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
-fn all(_view: &View) -> Vec<Key> {
-    vec![Key::new(RESOURCE, "", "")]
+fn all(view: &View) -> Vec<Key> {
+    let waiting = exhausted(view).into_iter().flat_map(|_| view.list(RESOURCE, None)).filter(|node| waits(node));
+    [allocator()].into_iter().chain(waiting.map(|node| node.key.clone())).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+    if *key == allocator() {
+        return allocate(view);
+    }
+    let node = view.get_key(key).filter(|node| waits(node) && exhausted(view).is_some());
+    let event = node.and_then(|node| events::write_once(view, &reference("v1", "Node", node), NOT_AVAILABLE, now));
+    Decision::one(event.into_iter().collect(), "no pod CIDR is free")
+}
+
+fn allocate(view: &View) -> Decision {
     let (mut taken, mut waiting) = (Vec::new(), Vec::new());
     for node in view.list(RESOURCE, None) {
         let known = taken.len();
@@ -47,18 +82,36 @@ fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut free = SECOND
         .flat_map(|second| (0..=255).map(move |third| format!("10.{second}.{third}.0/24")))
         .filter(|range| injected(Bug::GivesRangesTwice) || !taken.contains(range.as_bytes()));
+    let allocated: Vec<String> = free.by_ref().take(waiting.len()).collect();
     let mut decision = Decision::default();
-    for object in waiting {
-        let Some(range) = free.next() else { break };
+    // Scarce CIDRs go to the last names. Clients delete nodes in the order of names, and would pass a CIDR through all of them.
+    for (object, range) in waiting[waiting.len() - allocated.len()..].iter().zip(allocated) {
         let mut value = object.value();
         set(&mut value, &["spec", "podCIDRs"], json!([range]));
         set(&mut value, &["spec", "podCIDR"], range.as_str());
         decision.push(replace(object, &value).into_iter().collect(), range);
     }
+    match (free.next(), exhausted(view)) {
+        (Some(_), Some(config_map)) => decision.push(vec![remove(config_map)], "a pod CIDR is free"),
+        (None, None) => {
+            let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"message": NOT_AVAILABLE.message},
+                "metadata": {"namespace": EXHAUSTED.0, "name": EXHAUSTED.1}});
+            decision.push(create("configmaps", &config_map).into_iter().collect(), "no pod CIDR is free");
+        }
+        _ => {}
+    }
     decision
 }
 
-/// Returns the pod CIDRs of a node without decoding it, because each decision reads all nodes.
+fn waits(node: &Object) -> bool {
+    node.facet.deleting.is_none() && ranges(node).next().is_none()
+}
+
+fn is_in_pool(range: &[u8]) -> bool {
+    SECOND.into_iter().any(|second| range.starts_with(format!("10.{second}.").as_bytes()))
+}
+
+/// Returns the pod CIDRs of a node without decoding it, because an allocation reads all nodes.
 fn ranges(node: &Object) -> impl Iterator<Item = &[u8]> {
     let spec = raw::get(&node.bytes, &["spec"]).unwrap_or_default();
     let quoted = raw::items(raw::get(spec, &["podCIDRs"]).unwrap_or_default()).chain(raw::get(spec, &["podCIDR"]));

@@ -303,6 +303,42 @@ fn every_node_has_a_range_of_its_own() {
 }
 
 #[test]
+fn nodes_beyond_the_last_range_get_an_event_and_cause_no_scan_of_all_nodes() {
+    const RANGES: usize = 3_072;
+    const NODES: usize = 5_000;
+    let name = |number: usize| format!("n{number:06}");
+    let has_range = |cluster: &Cluster, number| {
+        cluster.get("nodes", "", &name(number)).expect("the node")["spec"]["podCIDR"].is_string()
+    };
+    let scans = |cluster: &mut Cluster| {
+        cluster.run_only(|controller| controller == "node_ipam").iter().filter(|key| key.name.is_empty()).count()
+    };
+    let mut cluster = Cluster::new(0);
+    (0..=RANGES).for_each(|number| cluster.create("nodes", node(&name(number))));
+    assert_eq!(scans(&mut cluster), 2);
+    for number in RANGES + 1..NODES {
+        cluster.create("nodes", node(&name(number)));
+        assert_eq!(scans(&mut cluster), 0);
+    }
+    let event = cluster.view().list("events", None).next().cloned().expect("an Event");
+    assert!(event.value()["involvedObject"]["name"] == name(0) && !has_range(&cluster, 0));
+    assert!(event.value()["message"].as_str().is_some_and(|message| message.contains("set spec.podCIDR")));
+    cluster.delete("events", "default", &event.key.name, "");
+    assert_eq!((scans(&mut cluster), cluster.view().count("events", None)), (0, NODES - RANGES));
+
+    cluster.delete("nodes", "", &name(1), "");
+    assert!(scans(&mut cluster) == 1 && has_range(&cluster, NODES - 1), "a waiting node gets the freed range");
+    for number in (RANGES + 1..NODES - 1).chain([0]) {
+        cluster.delete("nodes", "", &name(number), "");
+        assert_eq!(scans(&mut cluster), 0);
+    }
+    cluster.delete("nodes", "", &name(2), "");
+    scans(&mut cluster);
+    cluster.create("nodes", node(&name(NODES)));
+    assert!(scans(&mut cluster) > 0 && has_range(&cluster, NODES), "a later node gets the freed range");
+}
+
+#[test]
 fn a_cordoned_node_bears_its_taint() {
     let mut cluster = Cluster::new(1);
     cluster.update("nodes", "", "n1", |value| value["spec"]["unschedulable"] = true.into());

@@ -188,10 +188,18 @@ impl Cluster {
 
     /// Runs the controllers without the kubelet.
     pub fn run_controllers(&mut self) {
-        let mut decisions = 0;
+        self.run_only(|_| true);
+    }
+
+    /// Runs the controllers that are selected by name, and drops the keys of the others. Returns the key of each decision.
+    pub fn run_only(&mut self, selected: impl Fn(&str) -> bool) -> Vec<Key> {
+        let mut decided = Vec::new();
         while let Some((number, key)) = self.queue.pop_first() {
-            decisions += 1;
-            assert!(decisions < DECISIONS_MAX, "hot loop: {} at {key}", all()[number].name);
+            if !selected(all()[number].name) {
+                continue;
+            }
+            decided.push(key.clone());
+            assert!(decided.len() < DECISIONS_MAX, "hot loop: {} at {key}", all()[number].name);
             let view = self.view();
             let decision = all()[number].decision(Context { view: &view, now: self.now }, &key);
             self.timers.remove(&(number, key.clone()));
@@ -207,6 +215,7 @@ impl Cluster {
                 self.made.push((number, key, view, self.now, decision.commands));
             }
         }
+        decided
     }
 
     /// Simulates a leader change: clears the queue and the timers, then queues all keys.
