@@ -139,8 +139,12 @@ impl Cri {
 
     async fn stop_pod_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
         let request = cri::SandboxRequest { pod_sandbox_id: id.to_owned(), verbose: false };
-        let done: Result<cri::Empty, _> = self.client.call(method!("StopPodSandbox"), request).await;
-        ignore_not_found(done)
+        let stop = || self.client.call(method!("StopPodSandbox"), request.clone());
+        ignore_not_found(match stop().await {
+            // containerd 1.6 sometimes loses the connection to the shim that it is stopping. The call is idempotent.
+            Err(RuntimeError::Failed(error)) if error.contains("ttrpc: closed") => stop().await,
+            done => done,
+        })
     }
 
     async fn remove_pod_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
