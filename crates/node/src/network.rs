@@ -6,7 +6,7 @@ pub mod kernel;
 mod links;
 mod netns;
 mod ping;
-mod plan;
+pub mod plan;
 pub mod routes;
 mod routing_table;
 mod vxlan;

@@ -351,6 +351,7 @@ pub trait Runtime: Send + Sync {
     fn stop_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()>;
     fn remove_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()>;
     fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String>;
+    /// Starts a created container. A container runs only once, so a second call fails.
     fn start<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()>;
     /// Sends the stop signal, and SIGKILL after `grace` milliseconds. Returns when the container has exited.
     fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()>;
@@ -361,7 +362,7 @@ pub trait Runtime: Send + Sync {
     /// Changes the limits of a running container.
     fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()>;
     fn remove<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()>;
-    /// Sandboxes of the pod `uid`, or all.
+    /// Sandboxes of the pod `uid`, or all, sorted by attempt. Their containers are sorted by name and attempt.
     fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>>;
     /// Bytes in the writable layer of each container of the pod, by container name. Unknown sizes are omitted.
     fn writable_layer_bytes<'a>(&'a self, _uid: &'a str) -> RuntimeFuture<'a, BTreeMap<String, u64>> {

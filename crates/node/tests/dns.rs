@@ -1,5 +1,6 @@
 //! Queries the real DNS server process from a pod, the node and an external host. Each test has its own namespaces.
 //! Needs root, nft and ip.
+use crate::dns_contract::{self, DnsFixture, OWN};
 use crate::test_network;
 use crate::test_network::{EXTERNAL, NODE, TestNetwork, thread};
 use nix::sys::signal::{Signal, kill};
@@ -19,7 +20,6 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-const OWN: &str = "10.244.201.1";
 const WEB: &str = "web.shop.svc.cluster.local";
 
 /// A node's directory, whose name server ends with the test.
@@ -127,6 +127,43 @@ fn upstream(port: u16, address: Ipv4Addr) {
             socket.send_to(&packet.build_bytes_vec().expect("an answer"), client).expect("sends");
         }
     });
+}
+
+struct Server<'a> {
+    net: &'a TestNetwork,
+    node: &'a Node,
+    names: DnsSupervisor,
+}
+
+impl DnsFixture for Server<'_> {
+    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, String> {
+        self.names.apply(inputs).await
+    }
+
+    async fn remove(&self) -> Result<(), String> {
+        self.names.remove().await
+    }
+
+    /// Puts a file in the place of the server's directory, so that no configuration can be saved.
+    fn set_broken(&self, broken: bool) {
+        let [dir, aside] = ["dns", "aside"].map(|name| self.node.0.path().join(name));
+        let done = match broken {
+            true => std::fs::rename(&dir, aside).and_then(|()| std::fs::write(&dir, "")),
+            false => std::fs::remove_file(&dir).and_then(|()| std::fs::rename(aside, &dir)),
+        };
+        done.expect("the node's directory is writable");
+    }
+
+    fn resolve(&self, name: &str) -> Option<String> {
+        self.net.in_pod(0, || udp(name)).map(|(_, first, _)| first)
+    }
+}
+
+#[test]
+fn the_server_keeps_the_contract() {
+    let Some(net) = TestNetwork::open(1) else { return };
+    let node = Node::new();
+    run(&net, async { dns_contract::check(&Server { net: &net, node: &node, names: node.names() }).await });
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! Tests routing between nodes, each a network namespace on one switch: reachability, source addresses and cleanup.
 //! Needs root, nft and ip.
 #![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
+use crate::routes_contract::{self, RoutesFixture, address, range, route};
 use crate::test_network::netns::{NetworkNamespace, is_supported, must};
 use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
 use node::limits::ROUTES_SILENT;
 use node::network::PodNetwork as _;
-use node::network::address::Cidr;
 use node::network::bridge::Bridge;
 use node::network::kernel::{KernelRoutes, RoutingMode, mtu};
-use node::network::routes::{DesiredRoutes, Route, Routes as _};
+use node::network::routes::{DesiredRoutes, Routes as _};
 use node::runtime::SandboxSpec;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -28,14 +28,6 @@ struct Host {
     pod: Option<NetworkNamespace>,
 }
 
-fn range(number: u8) -> Cidr {
-    Cidr::parse(&format!("10.244.{number}.0/24")).expect("a range")
-}
-
-fn address(number: u8) -> String {
-    format!("10.201.0.{number}")
-}
-
 fn pod(number: u8) -> String {
     format!("10.244.{number}.2")
 }
@@ -44,10 +36,6 @@ fn pod(number: u8) -> String {
 fn reach(own: u8, others: &[u8]) -> DesiredRoutes {
     let others = others.iter().filter(|number| **number != own).map(|number| route(*number, *number));
     DesiredRoutes { own: Some(range(own)), others: others.collect() }
-}
-
-fn route(pods: u8, machine: u8) -> Route {
-    Route { node: format!("n{pods}"), range: range(pods), address: address(machine).parse().expect("an address") }
 }
 
 fn routes(number: u8, means: RoutingMode) -> KernelRoutes {
@@ -86,10 +74,6 @@ impl Host {
         host
     }
 
-    fn apply(&self, reach: &DesiredRoutes) -> Result<Option<String>, String> {
-        self.namespace.run(|| wait(self.routes.apply(reach)))
-    }
-
     fn in_pod<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
         self.pod.as_ref().expect("a pod").run(body)
     }
@@ -111,6 +95,25 @@ impl Host {
         std::thread::sleep(Duration::from_millis(200));
         monitor.kill().and_then(|()| monitor.wait()).expect("it ends");
         std::fs::read_to_string(file).expect("reads")
+    }
+}
+
+impl RoutesFixture for Host {
+    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+        self.namespace.run(|| wait(self.routes.apply(desired)))
+    }
+
+    fn remove(&self) -> Result<(), String> {
+        self.namespace.run(|| wait(self.routes.remove()))
+    }
+
+    fn flush(&self) {
+        self.ip("route flush root 10.244.0.0/16 scope global");
+    }
+
+    fn next_hop(&self, pods: u8) -> Option<String> {
+        let route = self.ip(&format!("route get {}", pod(pods)));
+        route.split_whitespace().skip_while(|word| *word != "via").nth(1).map(str::to_owned)
     }
 }
 
@@ -166,6 +169,14 @@ fn all_reach_all(hosts: &[Host]) {
 }
 
 #[test]
+fn the_tunnel_and_direct_routes_keep_the_contract() {
+    for mode in [RoutingMode::Vxlan, RoutingMode::Direct] {
+        let Some((_switch, hosts)) = hosts(3, mode) else { return };
+        routes_contract::check(&hosts[0]);
+    }
+}
+
+#[test]
 fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
     let Some((_switch, hosts)) = hosts(3, RoutingMode::Vxlan) else { return };
     all_reach_all(&hosts);
@@ -182,13 +193,8 @@ fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
     assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
     assert!(one.in_pod(|| ask_tcp(&pod(3), 8080)).is_err() && three.in_pod(|| ask_tcp(&pod(1), 8080)).is_err());
     assert!(three.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok());
-    // The pod CIDRs move to other hosts.
-    let moved = DesiredRoutes { own: Some(range(1)), others: vec![route(2, 3), route(3, 2)] };
-    assert_eq!(one.apply(&moved), Ok(None));
-    assert!(one.ip("route").contains(&format!("10.244.2.0/24 via {}", address(3))), "{}", one.ip("route"));
     for host in &hosts {
-        host.namespace.run(|| wait(host.routes.remove())).expect("removes");
-        host.namespace.run(|| wait(host.routes.remove())).expect("nothing to remove is fine");
+        host.remove().expect("removes");
         let left = host.ip("address") + &host.ip("route");
         assert!(!left.contains("ruv") && !left.contains("via") && !left.contains("/32"), "{left}");
     }

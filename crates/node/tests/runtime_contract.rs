@@ -1,41 +1,29 @@
-//! The contract test of the `Runtime` interface. Runtimes that cannot run on this machine are skipped with a message.
-
-use crate::isolation;
-use crate::runtime_fixture;
-use crate::runtime_fixture::RuntimeFixture;
+//! The contract of `Runtime`. `runtimes.rs` runs it on each real runtime, and the simulation crate on the simulated one.
 use node::pod::resources::Limits;
-use node::runtime::exec_output::collect;
-use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
+use node::runtime::{ContainerSpec, ExecSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-pub(crate) fn sandbox(fixture: &RuntimeFixture, uid: &str) -> SandboxSpec {
-    // Shows progress where the test takes minutes (`make cgroup2`).
-    eprintln!("sandbox {uid}");
-    SandboxSpec {
-        uid: uid.into(),
-        name: "test".into(),
-        namespace: "default".into(),
-        hostname: "test-host".into(),
-        log_dir: fixture.dir().join("logs").join(uid),
-        cgroup: format!("test-{}/besteffort/pod{uid}", std::process::id()),
-        ..SandboxSpec::default()
-    }
+const LIMITS: Limits = Limits { cpu_shares: 512, cpu_quota: Some(50_000), memory_bytes: Some(64 << 20) };
+
+/// A machine with a runtime and one image.
+pub(crate) trait Host {
+    /// Opens the runtime, as a starting agent does.
+    async fn connect(&self) -> Box<dyn Runtime>;
+    /// Equal names give equal uids.
+    fn sandbox(&self, name: &str) -> SandboxSpec;
+    /// A container that exits with this code, or else runs until it is killed.
+    fn container(&self, name: &str, exit_code: Option<i32>) -> ContainerSpec;
 }
 
-pub(crate) fn shell(fixture: &RuntimeFixture, name: &str, script: &str) -> ContainerSpec {
-    ContainerSpec {
-        name: name.into(),
-        image: fixture.image().into(),
-        command: vec!["/bin/sh".into(), "-c".into(), script.into()],
-        env: vec![("GREETING".into(), "hello".into())],
-        cpu_shares: 2,
-        log_path: format!("{name}/0.log").into(),
-        ..ContainerSpec::default()
-    }
+pub(crate) async fn check(host: &impl Host) {
+    let runtime = host.connect().await;
+    exit_codes(host, &*runtime).await;
+    stopping_and_listing(host, &*runtime).await;
+    unknown_names(host, &*runtime).await;
+    restart_of_the_agent(host, runtime).await;
 }
 
-async fn view(runtime: &dyn Runtime, uid: &str) -> SandboxView {
+pub(crate) async fn view(runtime: &dyn Runtime, uid: &str) -> SandboxView {
     runtime.list(Some(uid)).await.expect("lists").pop().expect("the sandbox")
 }
 
@@ -55,353 +43,113 @@ pub(crate) async fn until(
     panic!("never: {what}: {:?}", view(runtime, uid).await);
 }
 
-async fn usage(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
-    // A child of the first process does the work.
-    let busy = shell(fixture, "busy", "(held=$(yes | head -c 8100000); while :; do :; done); exit");
-    let sandbox = sandbox(fixture, &format!("usage-{}", std::process::id()));
-    crate::usage_contract::check(runtime, sandbox, busy, shell(fixture, "idle", "exec sleep 600")).await;
+async fn run(runtime: &dyn Runtime, sandbox: &str, spec: ContainerSpec) -> String {
+    let id = runtime.create(sandbox, spec).await.expect("creates");
+    runtime.start(&id).await.expect("starts");
+    id
 }
 
-async fn lifecycle(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
-    let uid = format!("life-{}", std::process::id());
-    assert_eq!(runtime.image("localhost/none:1").await, Ok(None));
-    assert!(runtime.image(fixture.image()).await.expect("asks").is_some_and(|image| !image.id.is_empty()));
-    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let up = view(runtime, &uid).await;
-    assert!(up.ready && up.id == id && up.containers.is_empty(), "{up:?}");
+async fn exec(runtime: &dyn Runtime, container: &str) -> Result<(), RuntimeError> {
+    runtime.exec(container, ExecSpec { command: vec!["true".into()], ..ExecSpec::default() }).await.map(drop)
+}
+
+fn exits(view: &SandboxView) -> Vec<Option<(i32, &str)>> {
+    view.containers.iter().map(|one| one.end.as_ref().map(|end| (end.code, end.reason.as_str()))).collect()
+}
+
+async fn exit_codes(host: &impl Host, runtime: &dyn Runtime) {
+    let pod = host.sandbox("exit");
+    let id = runtime.run_sandbox(pod.clone()).await.expect("a sandbox");
+    let up = view(runtime, &pod.uid).await;
+    assert!(up.ready && up.containers.is_empty(), "{up:?}");
+    assert_eq!((&up.id, &up.name, &up.namespace), (&id, &pod.name, &pod.namespace));
     assert_eq!(up.ips.is_empty(), !runtime.info().pod_network);
-    // A container that exits with output and an exit code.
-    let one =
-        runtime.create(&id, shell(fixture, "one", "echo out-$GREETING; echo err >&2; exit 7")).await.expect("creates");
-    runtime.start(&one).await.expect("starts");
-    let done =
-        until(runtime, &uid, "ends", |view| view.containers.iter().any(|c| c.id == one && c.end.is_some())).await;
-    let end = done.containers[0].end.clone().expect("an end");
-    assert_eq!((end.code, end.reason.as_str()), (7, "Error"));
-    let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
-    assert!(log.contains("stdout F out-hello") && log.contains("stderr F err"), "{log}");
-    // A container that runs until it is stopped.
-    let two = runtime
-        .create(&id, shell(fixture, "two", "trap 'exit 5' TERM; while :; do sleep 0.05; done"))
-        .await
-        .expect("creates");
-    runtime.start(&two).await.expect("starts");
-    let collected = collect(
-        runtime
-            .exec(&two, exec(&["/bin/sh", "-c", "cat; echo $GREETING; exit 3"], fixture.embedded()))
-            .await
-            .map(feed)
-            .expect("execs"),
-    )
-    .await;
-    let collected = collected.expect("collects");
-    assert_eq!(
-        (collected.code, String::from_utf8_lossy(&collected.stdout).into_owned()),
-        (3, if fixture.embedded() { "typed\nhello\n" } else { "hello\n" }.to_owned())
-    );
-    if !fixture.embedded() {
-        let typed = runtime.exec(&two, exec(&["/bin/cat"], true)).await.map(drop);
-        let attached = runtime.attach(&two, false).await.map(drop);
-        for refused in [typed, attached] {
-            assert!(matches!(refused, Err(RuntimeError::State(error)) if runtime.info().limitations.contains(&error)));
-        }
+
+    let resources = serde_json::json!({"requests": {"cpu": "1m"}});
+    let spec = ContainerSpec { attempt: 3, level: 2, resources, ..host.container("b", Some(7)) };
+    let failing = runtime.create(&id, spec.clone()).await.expect("creates");
+    let created = view(runtime, &pod.uid).await.containers.remove(0);
+    assert_eq!((&created.id, created.started, created.end), (&failing, None, None));
+    assert_eq!((created.name, created.attempt, created.level, created.resources), (spec.name, 3, 2, spec.resources));
+    assert_eq!((created.image, created.log), (spec.image, pod.log_dir.join(spec.log_path)));
+    runtime.start(&failing).await.expect("starts");
+    run(runtime, &id, host.container("a", Some(0))).await;
+    let ended = until(runtime, &pod.uid, "both exit", |view| !exits(view).contains(&None)).await;
+    assert_eq!(exits(&ended), [Some((0, "Completed")), Some((7, "Error"))], "in the order of names");
+
+    assert!(runtime.start(&failing).await.is_err(), "a container runs only once");
+    assert!(matches!(exec(runtime, &failing).await, Err(RuntimeError::State(_))));
+    assert_eq!(runtime.stop(&failing, 0).await, Ok(()));
+    assert_eq!(view(runtime, &pod.uid).await, ended);
+    for _ in 0..2 {
+        assert_eq!(runtime.remove(&failing).await, Ok(()));
+        assert_eq!(view(runtime, &pod.uid).await.containers, ended.containers[..1]);
     }
-    limits_change(runtime, &uid, &two).await;
-    runtime.stop(&two, 5_000).await.expect("stops");
-    let done =
-        until(runtime, &uid, "stops", |view| view.containers.iter().any(|c| c.id == two && c.end.is_some())).await;
-    assert_eq!(done.containers.iter().find(|c| c.id == two).and_then(|c| c.end.as_ref()).map(|end| end.code), Some(5));
-    // A container that ignores SIGTERM is killed.
-    let three = runtime
-        .create(&id, shell(fixture, "three", "trap '' TERM; while :; do sleep 0.05; done"))
-        .await
-        .expect("creates");
-    runtime.start(&three).await.expect("starts");
-    rt::sleep(Duration::from_millis(200)).await;
-    runtime.stop(&three, 200).await.expect("kills");
-    let done =
-        until(runtime, &uid, "killed", |view| view.containers.iter().any(|c| c.id == three && c.end.is_some())).await;
-    assert_eq!(
-        done.containers.iter().find(|c| c.id == three).and_then(|c| c.end.as_ref()).map(|end| end.code),
-        Some(137)
-    );
-    runtime.remove(&one).await.expect("removes");
-    runtime.remove(&one).await.expect("removing twice is fine");
-    assert!(!done.containers.iter().any(|c| c.id == one && c.log.exists()), "a container's log goes with it");
-    assert_eq!(view(runtime, &uid).await.containers.len(), 2);
-    runtime.stop_sandbox(&id).await.expect("stops");
-    runtime.stop_sandbox(&id).await.expect("stopping twice is fine");
-    assert!(!view(runtime, &uid).await.ready);
     runtime.remove_sandbox(&id).await.expect("removes");
-    runtime.remove_sandbox(&id).await.expect("removing twice is fine");
-    assert_eq!(runtime.list(Some(&uid)).await, Ok(vec![]));
 }
 
-/// A resize changes the limits of a running container, if the runtime sets limits.
-async fn limits_change(runtime: &dyn Runtime, uid: &str, container: &str) {
-    let limits = Limits { cpu_shares: 512, cpu_quota: Some(50_000), memory_bytes: Some(64 << 20) };
-    runtime.resize(container, limits).await.expect("changes the limits");
-    let containers = view(runtime, uid).await.containers;
-    let now = containers.iter().find(|one| one.id == container).expect("it is there").limits;
-    if now.is_some() {
-        let kept = |files| runtime_fixture::cgroup_value(container, files);
-        assert_eq!(now, Some(limits));
-        assert_eq!(kept(["memory.limit_in_bytes", "memory.max"]), Some(64 << 20));
-        assert_eq!(kept(["cpu.cfs_quota_us", "cpu.max"]), Some(50_000));
+async fn stopping_and_listing(host: &impl Host, runtime: &dyn Runtime) {
+    let pod = host.sandbox("stop");
+    let id = runtime.run_sandbox(SandboxSpec { attempt: 1, ..pod.clone() }).await.expect("a sandbox");
+    let running = run(runtime, &id, host.container("a", None)).await;
+    assert_eq!(runtime.resize(&running, LIMITS).await, Ok(()));
+    assert!(view(runtime, &pod.uid).await.containers[0].limits.is_none_or(|limits| limits == LIMITS));
+    for _ in 0..2 {
+        assert_eq!(runtime.stop_sandbox(&id).await, Ok(()));
+        let stopped = view(runtime, &pod.uid).await;
+        assert!(!stopped.ready && stopped.ips.is_empty(), "{stopped:?}");
+        assert_eq!(exits(&stopped), [Some((137, "Error"))]);
+    }
+    let earlier = runtime.run_sandbox(pod.clone()).await.expect("a second sandbox");
+    let ids = async |uid| runtime.list(uid).await.expect("lists").into_iter().map(|view| view.id).collect::<Vec<_>>();
+    for uid in [Some(&*pod.uid), None] {
+        assert_eq!(ids(uid).await, [&*earlier, &*id], "in the order of attempts");
+    }
+    assert!(ids(Some(&pod.uid[..2])).await.is_empty(), "another pod");
+    for id in [&id, &earlier, &id] {
+        assert_eq!(runtime.remove_sandbox(id).await, Ok(()));
+        assert!(!ids(None).await.contains(id));
     }
 }
 
-pub(crate) fn exec(command: &[&str], stdin: bool) -> ExecSpec {
-    ExecSpec { command: command.iter().map(|&word| word.into()).collect(), stdin, tty: false }
-}
-
-/// Writes a line to stdin and closes it, in a separate task.
-fn feed(stream: node::runtime::BoxDuplex) -> node::runtime::BoxDuplex {
-    let (ours, theirs) = tokio::io::duplex(64 * 1024);
-    rt::spawn("feed", async move {
-        let (mut read, mut write) = tokio::io::split(stream);
-        write.write_all(&[0, 0, 0, 0, 6]).await?;
-        write.write_all(b"typed\n").await?;
-        write.write_all(&[255, 0, 0, 0, 1, 0]).await?;
-        let (_, mut out) = tokio::io::split(ours);
-        tokio::io::copy(&mut read, &mut out).await
-    });
-    Box::new(theirs)
-}
-
-async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
-    let uid = format!("bad-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let missing = ContainerSpec { image: "localhost/none:1".into(), ..shell(fixture, "x", "") };
-    assert!(runtime.create(&id, missing).await.is_err());
-    let no_program = ContainerSpec { command: vec!["/no/such/program".into()], ..shell(fixture, "np", "") };
-    let made = runtime.create(&id, no_program).await.expect("creates");
-    let error = runtime.start(&made).await.expect_err("there is no such program");
-    assert!(
-        error.to_string().contains("no such")
-            || error.to_string().contains("not found")
-            || error.to_string().contains("/no/such/program"),
-        "{error}"
-    );
-    let failed = until(runtime, &uid, "the failed start is an end", |view| view.containers[0].end.is_some()).await;
-    let end = failed.containers[0].end.clone().expect("an end");
-    assert_eq!((end.code, end.reason.as_str()), (128, "StartError"));
-    assert!(matches!(runtime.start("nothing").await, Err(RuntimeError::NotFound(_))));
-    assert!(matches!(runtime.create("nothing", shell(fixture, "x", "")).await, Err(RuntimeError::NotFound(_))));
-    assert!(runtime.exec(&made, exec(&["true"], false)).await.is_err(), "an exec in what does not run");
+async fn unknown_names(host: &impl Host, runtime: &dyn Runtime) {
+    let known = host.container("a", None);
+    let missing = ContainerSpec { image: "localhost/none:1".into(), ..known.clone() };
+    let image = runtime.image(&known.image).await.expect("asks").expect("the image");
+    assert!(!image.id.is_empty() && runtime.images().await.expect("lists").iter().any(|listed| listed.id == image.id));
+    assert_eq!(runtime.image(&missing.image).await, Ok(None));
     assert!(matches!(runtime.pull("NO NAME", None).await, Err(RuntimeError::InvalidImage(_))));
-    let nobody = Some(Credentials { user: "u".into(), password: "p".into() });
-    assert!(matches!(runtime.pull("localhost:1/x:1", nobody).await, Err(RuntimeError::Pull(_))));
-    runtime.remove("../../etc").await.expect("nothing is there");
+    let id = runtime.run_sandbox(host.sandbox("unknown")).await.expect("a sandbox");
+    let results = [
+        runtime.create(&id, missing).await.map(drop),
+        runtime.create("nothing", known).await.map(drop),
+        runtime.start("nothing").await,
+        runtime.resize("nothing", LIMITS).await,
+        exec(runtime, "nothing").await,
+    ];
+    assert!(results.iter().all(|result| matches!(result, Err(RuntimeError::NotFound(_)))), "{results:?}");
+    // CRI leaves the choice to the runtime.
+    assert!(matches!(runtime.stop("nothing", 0).await, Ok(()) | Err(RuntimeError::NotFound(_))));
+    assert_eq!(runtime.remove("nothing").await, Ok(()));
+    assert_eq!(runtime.stop_sandbox("nothing").await, Ok(()));
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// Killing a shim stops its sandbox. Removing that sandbox does not affect its replacement.
-async fn replacement(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
-    let uid = format!("lost-{}", std::process::id());
-    let lost = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let one = runtime.create(&lost, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
-    runtime.start(&one).await.expect("starts");
-    rt::sleep(Duration::from_millis(300)).await;
-    runtime_fixture::kill_shim(&lost);
-    let seen = until(runtime, &uid, "the sandbox is lost", |view| !view.ready).await;
-    let (one, end) = (&seen.containers[0], seen.containers[0].end.clone().expect("an end"));
-    assert!(end.finished >= one.started.expect("a start") + 250, "it ended when its shim was lost: {one:?}");
-    let again = view(runtime, &uid).await.containers[0].end.clone();
-    assert_eq!(again.map(|end| end.finished), Some(end.finished));
-    runtime.stop_sandbox(&lost).await.expect("stops what is lost");
-    assert!(view(runtime, &uid).await.ips.is_empty(), "its address is free");
-    let next = SandboxSpec { attempt: 1, ..sandbox(fixture, &uid) };
-    let next = runtime.run_sandbox(next).await.expect("the next sandbox");
-    let one = runtime.create(&next, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
-    runtime.start(&one).await.expect("starts");
-    runtime.remove_sandbox(&lost).await.expect("removes");
-    rt::sleep(Duration::from_millis(200)).await;
-    let left = runtime.list(Some(&uid)).await.expect("lists");
-    assert!(left.len() == 1 && left[0].ready && left[0].containers[0].end.is_none(), "{left:?}");
-    runtime.remove_sandbox(&next).await.expect("removes");
-}
-
-/// A container gets its configured stop signal, even a real-time signal.
-async fn stop_signal_is_used(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
-    let uid = format!("signal-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let script = "trap 'exit 5' 37; while :; do sleep 0.05; done";
-    let spec = ContainerSpec { stop_signal: "SIGRTMIN+3".into(), ..shell(fixture, "one", script) };
-    let one = runtime.create(&id, spec).await.expect("creates");
-    runtime.start(&one).await.expect("starts");
-    rt::sleep(Duration::from_millis(300)).await;
-    runtime.stop(&one, 5_000).await.expect("stops");
-    let end = view(runtime, &uid).await.containers[0].end.clone();
-    assert_eq!(end.map(|end| end.code), Some(5));
-    runtime.remove_sandbox(&id).await.expect("removes");
-}
-
-async fn adoption(fixture: &RuntimeFixture) {
-    let uid = format!("adopt-{}", std::process::id());
-    let first = fixture.open().await.expect("opens");
-    let id = first.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let one = first.create(&id, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
-    first.start(&one).await.expect("starts");
+async fn restart_of_the_agent(host: &impl Host, first: Box<dyn Runtime>) {
+    let pod = host.sandbox("restart");
+    let id = first.run_sandbox(pod.clone()).await.expect("a sandbox");
+    let container = run(&*first, &id, host.container("a", None)).await;
+    let before = view(&*first, &pod.uid).await;
+    assert!(before.ready && before.containers[0].started.is_some() && exits(&before) == [None], "{before:?}");
     drop(first);
-    let second = fixture.open().await.expect("opens again");
-    let mut events = second.events();
-    let seen = view(&*second, &uid).await;
-    assert!(seen.ready && seen.containers[0].started.is_some() && seen.containers[0].end.is_none(), "{seen:?}");
-    second.stop(&one, 0).await.expect("stops");
-    if let Some(events) = &mut events {
-        let output = rt::timeout(Duration::from_secs(5), events.recv()).await;
-        assert_eq!(output.flatten(), Some(uid.clone()), "an event of the adopted pod");
+    let second = host.connect().await;
+    let events = second.events();
+    assert_eq!(events.is_some(), second.info().events);
+    assert_eq!(view(&*second, &pod.uid).await, before);
+    second.stop(&container, 0).await.expect("kills");
+    assert_eq!(exits(&view(&*second, &pod.uid).await), [Some((137, "Error"))], "`stop` waits for the exit");
+    if let Some(mut events) = events {
+        assert_eq!(rt::timeout(Duration::from_secs(5), events.recv()).await.flatten(), Some(pod.uid));
     }
     second.remove_sandbox(&id).await.expect("removes");
-}
-
-async fn forwarding(fixture: &RuntimeFixture, runtime: &dyn Runtime, port: u16) {
-    let uid = format!("fwd-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let answer = "printf 'HTTP/1.0 200 OK\\r\\n\\r\\nHello from pod test on node n9.'";
-    let script = format!("while :; do {answer} | nc -l -p {port}; done");
-    let built_in = ContainerSpec {
-        image: "rutter.dev/hello:latest".into(),
-        command: vec![],
-        env: vec![
-            ("PORT".into(), port.to_string()),
-            ("POD_NAME".into(), "test".into()),
-            ("NODE_NAME".into(), "n9".into()),
-        ],
-        ..shell(fixture, "web", "")
-    };
-    let serve = if fixture.embedded() { built_in } else { shell(fixture, "web", &script) };
-    let web = runtime.create(&id, serve).await.expect("creates");
-    runtime.start(&web).await.expect("starts");
-    let mut page = String::new();
-    for _ in 0..200 {
-        if let Ok(mut stream) = runtime.forward(&id, port).await {
-            stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("asks");
-            stream.read_to_string(&mut page).await.expect("reads");
-            break;
-        }
-        rt::sleep(Duration::from_millis(25)).await;
-    }
-    assert!(page.contains("Hello from pod test on node n9."), "{page}");
-    assert!(runtime.forward(&id, 1).await.is_err(), "nobody listens there");
-    runtime.remove_sandbox(&id).await.expect("removes");
-}
-
-/// Neither containers nor clients can block the shim's single thread.
-async fn shim_never_blocks(fixture: &RuntimeFixture, runtime: &dyn Runtime, shared_network: bool) {
-    let uid = format!("patience-{}", std::process::id());
-    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let deaf = ContainerSpec { stdin: true, ..shell(fixture, "deaf", "while :; do sleep 0.05; done") };
-    let deaf = runtime.create(&id, deaf).await.expect("creates");
-    runtime.start(&deaf).await.expect("starts");
-    // An exec ends even if its child keeps writing to the pipe.
-    let noise = runtime.exec(&deaf, exec(&["/bin/sh", "-c", "yes & exit 4"], false)).await.expect("execs");
-    let ended = rt::timeout(Duration::from_secs(10), collect(noise)).await.expect("it ends").expect("collects");
-    assert_eq!(ended.code, 4);
-    // A container that does not read stdin causes backpressure on the client.
-    let mut typed = runtime.attach(&deaf, true).await.expect("attaches");
-    let mut frame = vec![0, 0, 1, 0, 0];
-    frame.resize(5 + 65_536, b'x');
-    let mut taken = 0;
-    while taken < 100 && rt::timeout(Duration::from_millis(500), typed.write_all(&frame)).await.is_some() {
-        taken += 1;
-    }
-    assert!(taken < 100, "6 MB were taken for a container that reads nothing");
-    drop(typed);
-    // A port that never accepts does not delay other requests.
-    if shared_network {
-        let (full, mut waiting) = full_port();
-        let begun = rt::now();
-        let (forwarded, output) = tokio::join!(runtime.forward(&id, full), async {
-            rt::sleep(Duration::from_millis(100)).await;
-            let output = collect(runtime.exec(&deaf, exec(&["/bin/sh", "-c", "exit 6"], false)).await.expect("execs"));
-            output.await.map(|output| (output.code, rt::now().since(begun).as_secs() < 4))
-        });
-        assert_eq!(output, Ok((6, true)));
-        assert!(forwarded.is_err_and(|error| error.to_string().contains("timed out")));
-        waiting.clear();
-    }
-    runtime.remove_sandbox(&id).await.expect("removes");
-}
-
-/// A port with a full accept queue, so that connecting hangs. It stays open while the returned descriptors exist.
-fn full_port() -> (u16, Vec<std::os::fd::OwnedFd>) {
-    use nix::sys::socket::{
-        AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, bind, connect, getsockname, listen, socket,
-    };
-    use std::os::fd::AsRawFd as _;
-    let open =
-        || socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_NONBLOCK, None).expect("the kernel gives one");
-    let listener = open();
-    bind(listener.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, 0)).expect("binds");
-    listen(&listener, Backlog::new(1).expect("a length")).expect("listens");
-    let address: SockaddrIn = getsockname(listener.as_raw_fd()).expect("a name");
-    let mut all = vec![listener];
-    for _ in 0..8 {
-        let waiting = open();
-        let _ = connect(waiting.as_raw_fd(), &address);
-        all.push(waiting);
-    }
-    (address.port(), all)
-}
-
-/// Disk work runs outside the async workers: the first poll only starts it.
-async fn disk_work_is_offloaded(runtime: &dyn Runtime) {
-    let mut look = runtime.image("rutter.dev/hello:latest");
-    let first = look.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
-    assert!(first.is_pending());
-    assert!(look.await.expect("asks").is_some());
-}
-
-async fn check_contract(fixture: RuntimeFixture, port: u16) {
-    let runtime = fixture.open().await.expect("opens");
-    lifecycle(&fixture, &*runtime).await;
-    usage(&fixture, &*runtime).await;
-    bad_input(&fixture, &*runtime).await;
-    if fixture.embedded() {
-        disk_work_is_offloaded(&*runtime).await;
-        replacement(&fixture, &*runtime).await;
-        stop_signal_is_used(&fixture, &*runtime).await;
-        shim_never_blocks(&fixture, &*runtime, !runtime.info().pod_network).await;
-    }
-    if runtime.info().name != "process" {
-        isolation::devices(&fixture, &*runtime).await;
-        isolation::limits(&fixture, &*runtime).await;
-        isolation::pod_limits(&fixture, &*runtime).await;
-        isolation::security_context(&fixture, &*runtime).await;
-        isolation::names(&fixture, &*runtime).await;
-        isolation::termination_messages(&fixture, &*runtime).await;
-        isolation::sub_paths(&fixture, &*runtime).await;
-        isolation::shared_processes(&fixture, &*runtime).await;
-        isolation::target(&fixture, &*runtime).await;
-        isolation::propagation(&fixture, &*runtime).await;
-    }
-    forwarding(&fixture, &*runtime, port).await;
-    adoption(&fixture).await;
-    fixture.clean().await;
-}
-
-#[tokio::test]
-async fn processes() {
-    match RuntimeFixture::process() {
-        Ok(fixture) => check_contract(fixture, 18_231).await,
-        Err(error) => eprintln!("SKIPPED processes: {error}"),
-    }
-}
-
-#[tokio::test]
-async fn oci() {
-    match RuntimeFixture::oci() {
-        Ok(fixture) => check_contract(fixture, 8080).await,
-        Err(error) => eprintln!("SKIPPED oci: {error}"),
-    }
-}
-
-#[tokio::test]
-async fn containerd() {
-    match RuntimeFixture::containerd().await {
-        Ok(fixture) => check_contract(fixture, 8080).await,
-        Err(error) => eprintln!("SKIPPED containerd: {error}"),
-    }
 }

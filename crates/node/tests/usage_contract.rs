@@ -1,4 +1,4 @@
-//! The contract of `Runtime::stats`. `runtime_contract.rs` runs it on each real runtime, and the simulator on its own.
+//! The contract of `Runtime::stats`. `runtimes.rs` runs it on each real runtime, and the simulator on its own.
 use node::runtime::{ContainerSpec, ContainerStats, Runtime, SandboxSpec};
 use std::time::Duration;
 

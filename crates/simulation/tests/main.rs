@@ -4,6 +4,9 @@ mod addresses;
 mod backup;
 mod clusters;
 mod disks;
+mod dns;
+#[path = "../../node/tests/dns_contract.rs"]
+mod dns_contract;
 mod docs;
 mod faults;
 mod ingress;
@@ -13,6 +16,12 @@ mod injected_bugs;
 mod log;
 mod member_equivalence;
 mod pod_network;
+mod routes;
+#[path = "../../node/tests/routes_contract.rs"]
+mod routes_contract;
+mod runtime;
+#[path = "../../node/tests/runtime_contract.rs"]
+mod runtime_contract;
 #[path = "../../node/tests/service_contract.rs"]
 mod service_contract;
 mod services;

@@ -76,7 +76,8 @@ pub struct Upstreams {
 impl Upstreams {
     /// Parses `stubDomains` and `upstreamNameservers` (both JSON) of the ConfigMap `kube-system/kube-dns`. Invalid
     /// entries are skipped and returned as a warning.
-    fn read(settings: Option<&Value>) -> (Self, Option<String>) {
+    #[must_use]
+    pub fn read(settings: Option<&Value>) -> (Self, Option<String>) {
         let mut warnings = Vec::new();
         let mut member = |name: &str| -> Option<Value> {
             let text = settings?["data"][name].as_str().filter(|text| !text.trim().is_empty())?;

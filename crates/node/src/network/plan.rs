@@ -43,12 +43,15 @@ pub(super) fn plan(own: Cidr, others: &[Route], ip: Option<Ipv4Addr>, networks: 
     let mut plan = RoutePlan { own, pods: [own].into(), routes: BTreeMap::new(), warnings: Vec::new() };
     // A rejected CIDR must not make another node's address look like a pod address.
     let free = |range: &Cidr| !networks.iter().any(|network| network.conflicts_with(*range));
-    let ranges: Vec<Cidr> = others.iter().map(|route| route.range).filter(free).chain([own]).collect();
+    let mut ranges: Vec<Cidr> = others.iter().map(|route| route.range).filter(free).chain([own]).collect();
+    ranges.sort();
+    ranges.dedup_by(|later, earlier| earlier.contains(*later));
+    let ranges = BTreeSet::from_iter(ranges);
     let mut others: Vec<&Route> = others.iter().collect();
     others.sort_by(|a, b| a.node.cmp(&b.node));
     for Route { node, range, address } in &others {
         let here = Some(*address) == ip;
-        let refusal = if let Some(taken) = plan.pods.iter().find(|taken| taken.overlaps(*range)) {
+        let refusal = if let Some(taken) = overlapping(&plan.pods, *range) {
             Some(format!(
                 "podCIDR {range} of node {node} overlaps podCIDR {taken} of another node; delete one of the two Nodes and join it again"
             ))
@@ -80,6 +83,20 @@ pub(super) fn plan(own: Cidr, others: &[Route], ip: Option<Ipv4Addr>, networks: 
     plan
 }
 
+/// Returns the routes that a host without other networks accepts, and a warning about the rest.
+#[must_use]
+pub fn valid_routes(own: Cidr, others: &[Route]) -> (Vec<Route>, Option<String>) {
+    let RoutePlan { routes, warnings, .. } = plan(own, others, None, &[]);
+    let valid = others.iter().filter(|route| routes.get(&route.range).is_some_and(|(node, _)| *node == route.node));
+    (valid.cloned().collect(), (!warnings.is_empty()).then(|| warnings.join("; ")))
+}
+
+/// Returns the first of the `disjoint` ranges that overlaps `range`. It can only be a neighbour in their order.
+fn overlapping(disjoint: &BTreeSet<Cidr>, range: Cidr) -> Option<Cidr> {
+    let neighbours = [disjoint.range(..range).next_back(), disjoint.range(range..).next()];
+    neighbours.into_iter().flatten().copied().find(|other| other.overlaps(range))
+}
+
 fn conflict_message(whose: &str, range: Cidr, HostNetwork { range: other, link, .. }: &HostNetwork) -> String {
     let remedy = if link.starts_with("rub") {
         "it belongs to another node on this host: stop that node and `rutter purge` its directory"
@@ -90,13 +107,13 @@ fn conflict_message(whose: &str, range: Cidr, HostNetwork { range: other, link, 
 }
 
 /// Says why `address` cannot be a node's address, if it cannot.
-fn address_problem(address: Ipv4Addr, pods: &[Cidr]) -> Option<&'static str> {
+fn address_problem(address: Ipv4Addr, pods: &BTreeSet<Cidr>) -> Option<&'static str> {
     match () {
         () if address.is_loopback() => Some("a loopback address"),
         () if address.is_unspecified() || address.is_multicast() || address.is_broadcast() => {
             Some("not a unicast address")
         }
-        () if pods.iter().any(|range| range.holds(address)) => Some("a pod address"),
+        () if overlapping(pods, Cidr::around(address, 32)).is_some() => Some("a pod address"),
         () => None,
     }
 }

@@ -1,6 +1,7 @@
 //! Tests container isolation through the `Runtime` interface.
-use crate::runtime_contract::{exec, sandbox, shell, until};
+use crate::runtime_contract::until;
 use crate::runtime_fixture::{RuntimeFixture, cgroup_file, cgroup_value};
+use crate::runtimes::{exec, sandbox, shell};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::pod::env::Sources;
 use node::pod::resources::Limits;

@@ -10,7 +10,9 @@ use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
 use node::agent::pressure::{FreeResources, ResourceMeter};
 use node::pod::resources::Limits;
-use node::runtime::{ContainerExit, ContainerSpec, ContainerStats, ContainerView, Counters, SandboxSpec, SandboxView};
+use node::runtime::{
+    ContainerExit, ContainerSpec, ContainerStats, ContainerView, Counters, RuntimeError, SandboxSpec, SandboxView,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -187,7 +189,9 @@ impl Machine {
     pub fn views(&self, uid: Option<&str>) -> Vec<SandboxView> {
         let state = self.lock();
         let wanted = state.sandboxes.iter().filter(|(_, sandbox)| uid.is_none_or(|uid| sandbox.spec.uid == uid));
-        wanted.map(|(id, sandbox)| sandbox.view(id)).collect()
+        let mut views: Vec<SandboxView> = wanted.map(|(id, sandbox)| sandbox.view(id)).collect();
+        views.sort_by_key(|view| view.attempt);
+        views
     }
 
     pub(crate) fn images(&self) -> BTreeSet<String> {
@@ -256,19 +260,19 @@ impl Machine {
     }
 
     /// Starts a container's program.
-    pub(crate) fn start(&self, id: &str) -> Result<(), String> {
+    pub(crate) fn start(&self, id: &str) -> Result<(), RuntimeError> {
         let mut state = self.lock();
         let state = &mut *state;
         let now = state.world.time();
-        let not_found = || format!("container {id} not found");
+        let not_found = || container_not_found(id);
         let sandbox = state.sandboxes.get_mut(sandbox_of(id)).ok_or_else(not_found)?;
         if !sandbox.ready {
-            return Err("the sandbox is stopped".into());
+            return Err(RuntimeError::State("the sandbox is stopped".into()));
         }
         let uid = sandbox.spec.uid.clone();
         let container = sandbox.containers.get_mut(id).ok_or_else(not_found)?;
         if container.started.is_some() || container.end.is_some() {
-            return Ok(());
+            return Err(RuntimeError::State(format!("container {id} was already started")));
         }
         container.started = Some(rt::wall());
         container.life = state.lives.len();
@@ -326,6 +330,13 @@ impl Machine {
         });
     }
 
+    /// Fails with `NotFound` unless the container exists.
+    pub(crate) fn require(&self, id: &str) -> Result<(), RuntimeError> {
+        let exists =
+            self.lock().sandboxes.get(sandbox_of(id)).is_some_and(|sandbox| sandbox.containers.contains_key(id));
+        if exists { Ok(()) } else { Err(container_not_found(id)) }
+    }
+
     pub(crate) fn running(&self, id: &str) -> bool {
         let state = self.lock();
         let container = state.sandboxes.get(sandbox_of(id)).and_then(|sandbox| sandbox.containers.get(id));
@@ -368,6 +379,10 @@ impl ResourceMeter for Machine {
         let state = self.lock();
         Some(Counters { cpu_nanos: state.load.machine_cpu_nanos(state.world.time(), state.host), memory_bytes })
     }
+}
+
+fn container_not_found(id: &str) -> RuntimeError {
+    RuntimeError::NotFound(format!("container {id} not found"))
 }
 
 /// Container ids begin with their sandbox's.
@@ -431,6 +446,8 @@ impl Sandbox {
             started: container.started,
             end: container.end.clone(),
         });
+        let mut containers: Vec<ContainerView> = containers.collect();
+        containers.sort_by(|a, b| (&a.name, a.attempt).cmp(&(&b.name, b.attempt)));
         SandboxView {
             id: id.to_owned(),
             uid: self.spec.uid.clone(),
@@ -440,7 +457,7 @@ impl Sandbox {
             ready: self.ready,
             ips: self.ips.clone(),
             created: self.created,
-            containers: containers.collect(),
+            containers,
         }
     }
 }

@@ -2,6 +2,7 @@
 //! operations may remain half done, as with a real runtime.
 use super::host_faults::HostCall;
 use crate::adapters::machine::Machine;
+use node::image::reference::Reference;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
 use node::runtime::{
@@ -53,6 +54,7 @@ impl SimulatedRuntime {
     }
 
     async fn halt(&self, id: &str, grace: u64) -> Result<(), RuntimeError> {
+        self.machine.require(id)?;
         if self.machine.running(id) {
             self.machine.terminate(id, grace);
         }
@@ -63,6 +65,7 @@ impl SimulatedRuntime {
     }
 
     async fn pull_image(&self, name: &str) -> Result<ImageInfo, RuntimeError> {
+        Reference::parse(name).map_err(RuntimeError::InvalidImage)?;
         let _pull = self.machine.lock().pull.clone();
         self.machine.faults().wait(HostCall::Pull(name.into())).await;
         let (takes, fails) = self.machine.draw_operation(|rates| rates.pull_millis);
@@ -77,6 +80,7 @@ impl SimulatedRuntime {
     /// Simulates an exec, which succeeds if the container is running.
     async fn command(&self, container: &str) -> Result<BoxDuplex, RuntimeError> {
         self.work("running a command").await?;
+        self.machine.require(container)?;
         if !self.machine.running(container) {
             return Err(RuntimeError::State("the container does not run".into()));
         }
@@ -152,6 +156,9 @@ impl Runtime for SimulatedRuntime {
     fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String> {
         Box::pin(async move {
             self.work("creating a container").await?;
+            if !self.machine.lock().images.contains(&spec.image) {
+                return Err(RuntimeError::NotFound(format!("image {} not found", spec.image)));
+            }
             let not_found = || RuntimeError::NotFound(format!("sandbox {sandbox} not found"));
             self.machine.create(sandbox, spec).ok_or_else(not_found)
         })
@@ -163,7 +170,7 @@ impl Runtime for SimulatedRuntime {
                 self.machine.fail_start(container, &error.to_string());
                 return Err(error);
             }
-            self.machine.start(container).map_err(RuntimeError::Failed)
+            self.machine.start(container)
         })
     }
 
@@ -179,6 +186,7 @@ impl Runtime for SimulatedRuntime {
     fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             self.work("changing a container's limits").await?;
+            self.machine.require(container)?;
             self.machine.resize(container, limits);
             Ok(())
         })

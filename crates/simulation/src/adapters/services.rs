@@ -1,8 +1,10 @@
 //! The simulated Service proxy, routes and DNS server of a node. Each keeps the last configuration that the agent applied,
 //! and can refuse updates. The proxy also answers connections.
+use node::dns::config::Upstreams;
 use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
 use node::network::address::Cidr;
+use node::network::plan::valid_routes;
 use node::network::routes::{DesiredRoutes, Routes};
 use node::service_proxy::table::{Endpoint, Protocol, ServicePort, TrafficPolicy};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort, remove_taken_ports};
@@ -131,13 +133,19 @@ impl<T: Clone> Applied<T> {
     }
 
     /// While `broken` is true, updates fail and the previous configuration stays.
-    pub(crate) fn set_broken(&self, broken: bool) {
+    pub fn set_broken(&self, broken: bool) {
         self.lock().broken = broken;
     }
 
     /// Whether the agent has yet to repeat a failed update.
     pub(crate) fn awaits_retry(&self) -> bool {
         self.lock().failed
+    }
+
+    /// Accepts an update without a change, as the real routes and DNS server do while the node has no pod range.
+    fn skip(&self) -> Result<Option<String>, String> {
+        self.lock().failed = false;
+        Ok(None)
     }
 
     fn set(&self, applied: Option<T>) -> Result<(), String> {
@@ -153,7 +161,14 @@ impl<T: Clone> Applied<T> {
 
 impl Routes for Applied<DesiredRoutes> {
     fn apply<'a>(&'a self, routes: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>> {
-        Box::pin(async move { self.set(Some(routes.clone())).map(|()| None) })
+        Box::pin(async move {
+            let Some(own) = routes.own else { return self.skip() };
+            // Most updates repeat the routes in effect, which are valid.
+            let repeated = self.lock().last.as_ref() == Some(routes);
+            let (others, warning) =
+                if repeated { (routes.others.clone(), None) } else { valid_routes(own, &routes.others) };
+            self.set(Some(DesiredRoutes { own: routes.own, others })).map(|()| warning)
+        })
     }
 
     fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
@@ -163,7 +178,13 @@ impl Routes for Applied<DesiredRoutes> {
 
 impl ClusterDns for Applied<DnsInputs> {
     fn apply<'a>(&'a self, inputs: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>> {
-        Box::pin(async move { self.set(Some(inputs.clone())).map(|()| None) })
+        Box::pin(async move {
+            if inputs.range.is_none() {
+                return self.skip();
+            }
+            let (_, warning) = Upstreams::read(inputs.settings.as_ref());
+            self.set(Some(inputs.clone())).map(|()| warning)
+        })
     }
 
     fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {

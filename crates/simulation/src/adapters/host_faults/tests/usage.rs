@@ -10,7 +10,7 @@ use crate::workloads::metrics::{AUTOSCALERS, DEPLOYMENTS, autoscaler, deployment
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::quantity::thousandths;
 use api::unstructured::{list, text};
-use node::runtime::{ContainerSpec, SandboxSpec};
+use node::runtime::{ContainerSpec, Runtime as _, SandboxSpec};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -54,7 +54,8 @@ fn the_simulated_runtime_meets_the_usage_contract() {
         cluster.harness.down(Node(crate::faults::AGENTS + 1), false);
         let runtime = SimulatedRuntime::new(&cluster.machine, Arc::new(SimulatedPodNetwork::default()));
         let sandbox = SandboxSpec { uid: "u".into(), host_network: true, ..SandboxSpec::default() };
-        let idle = ContainerSpec { name: "idle".into(), ..ContainerSpec::default() };
+        runtime.pull("app", None).await.expect("pulls");
+        let idle = ContainerSpec { name: "idle".into(), image: "app".into(), ..ContainerSpec::default() };
         let busy = ContainerSpec { name: "busy".into(), command: vec!["serve".into(), "1000".into()], ..idle.clone() };
         contract::check(&runtime, sandbox, busy, idle).await;
     });

@@ -1,0 +1,367 @@
+//! Runs the contract of `Runtime` on each real runtime, and tests what needs real processes: logs, signals, streams and
+//! isolation. Runtimes that cannot run on this machine are skipped with a message.
+
+use crate::isolation;
+use crate::runtime_contract::{self, Host, until, view};
+use crate::runtime_fixture;
+use crate::runtime_fixture::RuntimeFixture;
+use node::pod::resources::Limits;
+use node::runtime::exec_output::collect;
+use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+pub(crate) fn sandbox(fixture: &RuntimeFixture, uid: &str) -> SandboxSpec {
+    // Shows progress where the test takes minutes (`make cgroup2`).
+    eprintln!("sandbox {uid}");
+    SandboxSpec {
+        uid: uid.into(),
+        name: "test".into(),
+        namespace: "default".into(),
+        hostname: "test-host".into(),
+        log_dir: fixture.dir().join("logs").join(uid),
+        cgroup: format!("test-{}/besteffort/pod{uid}", std::process::id()),
+        ..SandboxSpec::default()
+    }
+}
+
+pub(crate) fn shell(fixture: &RuntimeFixture, name: &str, script: &str) -> ContainerSpec {
+    ContainerSpec {
+        name: name.into(),
+        image: fixture.image().into(),
+        command: vec!["/bin/sh".into(), "-c".into(), script.into()],
+        env: vec![("GREETING".into(), "hello".into())],
+        cpu_shares: 2,
+        log_path: format!("{name}/0.log").into(),
+        ..ContainerSpec::default()
+    }
+}
+
+impl Host for RuntimeFixture {
+    async fn connect(&self) -> Box<dyn Runtime> {
+        self.open().await.expect("opens")
+    }
+
+    fn sandbox(&self, name: &str) -> SandboxSpec {
+        sandbox(self, &format!("{name}-{}", std::process::id()))
+    }
+
+    fn container(&self, name: &str, exit_code: Option<i32>) -> ContainerSpec {
+        shell(self, name, &exit_code.map_or("exec sleep 600".into(), |code| format!("exit {code}")))
+    }
+}
+
+async fn usage(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    // A child of the first process does the work.
+    let busy = shell(fixture, "busy", "(held=$(yes | head -c 8100000); while :; do :; done); exit");
+    let sandbox = sandbox(fixture, &format!("usage-{}", std::process::id()));
+    crate::usage_contract::check(runtime, sandbox, busy, shell(fixture, "idle", "exec sleep 600")).await;
+}
+
+async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let uid = format!("life-{}", std::process::id());
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    // A container that exits with output and an exit code.
+    let one =
+        runtime.create(&id, shell(fixture, "one", "echo out-$GREETING; echo err >&2; exit 7")).await.expect("creates");
+    runtime.start(&one).await.expect("starts");
+    let done =
+        until(runtime, &uid, "ends", |view| view.containers.iter().any(|c| c.id == one && c.end.is_some())).await;
+    let end = done.containers[0].end.clone().expect("an end");
+    assert_eq!((end.code, end.reason.as_str()), (7, "Error"));
+    let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
+    assert!(log.contains("stdout F out-hello") && log.contains("stderr F err"), "{log}");
+    // A container that runs until it is stopped.
+    let two = runtime
+        .create(&id, shell(fixture, "two", "trap 'exit 5' TERM; while :; do sleep 0.05; done"))
+        .await
+        .expect("creates");
+    runtime.start(&two).await.expect("starts");
+    let collected = collect(
+        runtime
+            .exec(&two, exec(&["/bin/sh", "-c", "cat; echo $GREETING; exit 3"], fixture.embedded()))
+            .await
+            .map(feed)
+            .expect("execs"),
+    )
+    .await;
+    let collected = collected.expect("collects");
+    assert_eq!(
+        (collected.code, String::from_utf8_lossy(&collected.stdout).into_owned()),
+        (3, if fixture.embedded() { "typed\nhello\n" } else { "hello\n" }.to_owned())
+    );
+    if !fixture.embedded() {
+        let typed = runtime.exec(&two, exec(&["/bin/cat"], true)).await.map(drop);
+        let attached = runtime.attach(&two, false).await.map(drop);
+        for refused in [typed, attached] {
+            assert!(matches!(refused, Err(RuntimeError::State(error)) if runtime.info().limitations.contains(&error)));
+        }
+    }
+    limits_change(runtime, &uid, &two).await;
+    runtime.stop(&two, 5_000).await.expect("stops");
+    let done =
+        until(runtime, &uid, "stops", |view| view.containers.iter().any(|c| c.id == two && c.end.is_some())).await;
+    assert_eq!(done.containers.iter().find(|c| c.id == two).and_then(|c| c.end.as_ref()).map(|end| end.code), Some(5));
+    // A container that ignores SIGTERM is killed.
+    let three = runtime
+        .create(&id, shell(fixture, "three", "trap '' TERM; while :; do sleep 0.05; done"))
+        .await
+        .expect("creates");
+    runtime.start(&three).await.expect("starts");
+    rt::sleep(Duration::from_millis(200)).await;
+    runtime.stop(&three, 200).await.expect("kills");
+    let done =
+        until(runtime, &uid, "killed", |view| view.containers.iter().any(|c| c.id == three && c.end.is_some())).await;
+    assert_eq!(
+        done.containers.iter().find(|c| c.id == three).and_then(|c| c.end.as_ref()).map(|end| end.code),
+        Some(137)
+    );
+    runtime.remove(&one).await.expect("removes");
+    assert!(!done.containers.iter().any(|c| c.id == one && c.log.exists()), "a container's log goes with it");
+    runtime.remove_sandbox(&id).await.expect("removes");
+}
+
+/// A resize changes the limits of a running container, if the runtime sets limits.
+async fn limits_change(runtime: &dyn Runtime, uid: &str, container: &str) {
+    let limits = Limits { cpu_shares: 512, cpu_quota: Some(50_000), memory_bytes: Some(64 << 20) };
+    runtime.resize(container, limits).await.expect("changes the limits");
+    let containers = view(runtime, uid).await.containers;
+    let now = containers.iter().find(|one| one.id == container).expect("it is there").limits;
+    if now.is_some() {
+        let kept = |files| runtime_fixture::cgroup_value(container, files);
+        assert_eq!(now, Some(limits));
+        assert_eq!(kept(["memory.limit_in_bytes", "memory.max"]), Some(64 << 20));
+        assert_eq!(kept(["cpu.cfs_quota_us", "cpu.max"]), Some(50_000));
+    }
+}
+
+pub(crate) fn exec(command: &[&str], stdin: bool) -> ExecSpec {
+    ExecSpec { command: command.iter().map(|&word| word.into()).collect(), stdin, tty: false }
+}
+
+/// Writes a line to stdin and closes it, in a separate task.
+fn feed(stream: node::runtime::BoxDuplex) -> node::runtime::BoxDuplex {
+    let (ours, theirs) = tokio::io::duplex(64 * 1024);
+    rt::spawn("feed", async move {
+        let (mut read, mut write) = tokio::io::split(stream);
+        write.write_all(&[0, 0, 0, 0, 6]).await?;
+        write.write_all(b"typed\n").await?;
+        write.write_all(&[255, 0, 0, 0, 1, 0]).await?;
+        let (_, mut out) = tokio::io::split(ours);
+        tokio::io::copy(&mut read, &mut out).await
+    });
+    Box::new(theirs)
+}
+
+async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let uid = format!("bad-{}", std::process::id());
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let no_program = ContainerSpec { command: vec!["/no/such/program".into()], ..shell(fixture, "np", "") };
+    let made = runtime.create(&id, no_program).await.expect("creates");
+    let error = runtime.start(&made).await.expect_err("there is no such program");
+    assert!(
+        error.to_string().contains("no such")
+            || error.to_string().contains("not found")
+            || error.to_string().contains("/no/such/program"),
+        "{error}"
+    );
+    let failed = until(runtime, &uid, "the failed start is an end", |view| view.containers[0].end.is_some()).await;
+    let end = failed.containers[0].end.clone().expect("an end");
+    assert_eq!((end.code, end.reason.as_str()), (128, "StartError"));
+    assert!(runtime.exec(&made, exec(&["true"], false)).await.is_err(), "an exec in what does not run");
+    let nobody = Some(Credentials { user: "u".into(), password: "p".into() });
+    assert!(matches!(runtime.pull("localhost:1/x:1", nobody).await, Err(RuntimeError::Pull(_))));
+    runtime.remove("../../etc").await.expect("nothing is there");
+    runtime.remove_sandbox(&id).await.expect("removes");
+}
+
+/// Killing a shim stops its sandbox. Removing that sandbox does not affect its replacement.
+async fn replacement(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let uid = format!("lost-{}", std::process::id());
+    let lost = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let one = runtime.create(&lost, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
+    runtime.start(&one).await.expect("starts");
+    rt::sleep(Duration::from_millis(300)).await;
+    runtime_fixture::kill_shim(&lost);
+    let seen = until(runtime, &uid, "the sandbox is lost", |view| !view.ready).await;
+    let (one, end) = (&seen.containers[0], seen.containers[0].end.clone().expect("an end"));
+    assert!(end.finished >= one.started.expect("a start") + 250, "it ended when its shim was lost: {one:?}");
+    let again = view(runtime, &uid).await.containers[0].end.clone();
+    assert_eq!(again.map(|end| end.finished), Some(end.finished));
+    runtime.stop_sandbox(&lost).await.expect("stops what is lost");
+    assert!(view(runtime, &uid).await.ips.is_empty(), "its address is free");
+    let next = SandboxSpec { attempt: 1, ..sandbox(fixture, &uid) };
+    let next = runtime.run_sandbox(next).await.expect("the next sandbox");
+    let one = runtime.create(&next, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
+    runtime.start(&one).await.expect("starts");
+    runtime.remove_sandbox(&lost).await.expect("removes");
+    rt::sleep(Duration::from_millis(200)).await;
+    let left = runtime.list(Some(&uid)).await.expect("lists");
+    assert!(left.len() == 1 && left[0].ready && left[0].containers[0].end.is_none(), "{left:?}");
+    runtime.remove_sandbox(&next).await.expect("removes");
+}
+
+/// A container gets its configured stop signal, even a real-time signal.
+async fn stop_signal_is_used(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let uid = format!("signal-{}", std::process::id());
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let script = "trap 'exit 5' 37; while :; do sleep 0.05; done";
+    let spec = ContainerSpec { stop_signal: "SIGRTMIN+3".into(), ..shell(fixture, "one", script) };
+    let one = runtime.create(&id, spec).await.expect("creates");
+    runtime.start(&one).await.expect("starts");
+    rt::sleep(Duration::from_millis(300)).await;
+    runtime.stop(&one, 5_000).await.expect("stops");
+    let end = view(runtime, &uid).await.containers[0].end.clone();
+    assert_eq!(end.map(|end| end.code), Some(5));
+    runtime.remove_sandbox(&id).await.expect("removes");
+}
+
+async fn forwarding(fixture: &RuntimeFixture, runtime: &dyn Runtime, port: u16) {
+    let uid = format!("fwd-{}", std::process::id());
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let answer = "printf 'HTTP/1.0 200 OK\\r\\n\\r\\nHello from pod test on node n9.'";
+    let script = format!("while :; do {answer} | nc -l -p {port}; done");
+    let built_in = ContainerSpec {
+        image: "rutter.dev/hello:latest".into(),
+        command: vec![],
+        env: vec![
+            ("PORT".into(), port.to_string()),
+            ("POD_NAME".into(), "test".into()),
+            ("NODE_NAME".into(), "n9".into()),
+        ],
+        ..shell(fixture, "web", "")
+    };
+    let serve = if fixture.embedded() { built_in } else { shell(fixture, "web", &script) };
+    let web = runtime.create(&id, serve).await.expect("creates");
+    runtime.start(&web).await.expect("starts");
+    let mut page = String::new();
+    for _ in 0..200 {
+        if let Ok(mut stream) = runtime.forward(&id, port).await {
+            stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("asks");
+            stream.read_to_string(&mut page).await.expect("reads");
+            break;
+        }
+        rt::sleep(Duration::from_millis(25)).await;
+    }
+    assert!(page.contains("Hello from pod test on node n9."), "{page}");
+    assert!(runtime.forward(&id, 1).await.is_err(), "nobody listens there");
+    runtime.remove_sandbox(&id).await.expect("removes");
+}
+
+/// Neither containers nor clients can block the shim's single thread.
+async fn shim_never_blocks(fixture: &RuntimeFixture, runtime: &dyn Runtime, shared_network: bool) {
+    let uid = format!("patience-{}", std::process::id());
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let deaf = ContainerSpec { stdin: true, ..shell(fixture, "deaf", "while :; do sleep 0.05; done") };
+    let deaf = runtime.create(&id, deaf).await.expect("creates");
+    runtime.start(&deaf).await.expect("starts");
+    // An exec ends even if its child keeps writing to the pipe.
+    let noise = runtime.exec(&deaf, exec(&["/bin/sh", "-c", "yes & exit 4"], false)).await.expect("execs");
+    let ended = rt::timeout(Duration::from_secs(10), collect(noise)).await.expect("it ends").expect("collects");
+    assert_eq!(ended.code, 4);
+    // A container that does not read stdin causes backpressure on the client.
+    let mut typed = runtime.attach(&deaf, true).await.expect("attaches");
+    let mut frame = vec![0, 0, 1, 0, 0];
+    frame.resize(5 + 65_536, b'x');
+    let mut taken = 0;
+    while taken < 100 && rt::timeout(Duration::from_millis(500), typed.write_all(&frame)).await.is_some() {
+        taken += 1;
+    }
+    assert!(taken < 100, "6 MB were taken for a container that reads nothing");
+    drop(typed);
+    // A port that never accepts does not delay other requests.
+    if shared_network {
+        let (full, mut waiting) = full_port();
+        let begun = rt::now();
+        let (forwarded, output) = tokio::join!(runtime.forward(&id, full), async {
+            rt::sleep(Duration::from_millis(100)).await;
+            let output = collect(runtime.exec(&deaf, exec(&["/bin/sh", "-c", "exit 6"], false)).await.expect("execs"));
+            output.await.map(|output| (output.code, rt::now().since(begun).as_secs() < 4))
+        });
+        assert_eq!(output, Ok((6, true)));
+        assert!(forwarded.is_err_and(|error| error.to_string().contains("timed out")));
+        waiting.clear();
+    }
+    runtime.remove_sandbox(&id).await.expect("removes");
+}
+
+/// A port with a full accept queue, so that connecting hangs. It stays open while the returned descriptors exist.
+fn full_port() -> (u16, Vec<std::os::fd::OwnedFd>) {
+    use nix::sys::socket::{
+        AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, bind, connect, getsockname, listen, socket,
+    };
+    use std::os::fd::AsRawFd as _;
+    let open =
+        || socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_NONBLOCK, None).expect("the kernel gives one");
+    let listener = open();
+    bind(listener.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, 0)).expect("binds");
+    listen(&listener, Backlog::new(1).expect("a length")).expect("listens");
+    let address: SockaddrIn = getsockname(listener.as_raw_fd()).expect("a name");
+    let mut all = vec![listener];
+    for _ in 0..8 {
+        let waiting = open();
+        let _ = connect(waiting.as_raw_fd(), &address);
+        all.push(waiting);
+    }
+    (address.port(), all)
+}
+
+/// Disk work runs outside the async workers: the first poll only starts it.
+async fn disk_work_is_offloaded(runtime: &dyn Runtime) {
+    let mut look = runtime.image("rutter.dev/hello:latest");
+    let first = look.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+    assert!(first.is_pending());
+    assert!(look.await.expect("asks").is_some());
+}
+
+async fn check_runtime(fixture: RuntimeFixture, port: u16) {
+    runtime_contract::check(&fixture).await;
+    let runtime = fixture.open().await.expect("opens");
+    output_and_signals(&fixture, &*runtime).await;
+    usage(&fixture, &*runtime).await;
+    bad_input(&fixture, &*runtime).await;
+    if fixture.embedded() {
+        disk_work_is_offloaded(&*runtime).await;
+        replacement(&fixture, &*runtime).await;
+        stop_signal_is_used(&fixture, &*runtime).await;
+        shim_never_blocks(&fixture, &*runtime, !runtime.info().pod_network).await;
+    }
+    if runtime.info().name != "process" {
+        isolation::devices(&fixture, &*runtime).await;
+        isolation::limits(&fixture, &*runtime).await;
+        isolation::pod_limits(&fixture, &*runtime).await;
+        isolation::security_context(&fixture, &*runtime).await;
+        isolation::names(&fixture, &*runtime).await;
+        isolation::termination_messages(&fixture, &*runtime).await;
+        isolation::sub_paths(&fixture, &*runtime).await;
+        isolation::shared_processes(&fixture, &*runtime).await;
+        isolation::target(&fixture, &*runtime).await;
+        isolation::propagation(&fixture, &*runtime).await;
+    }
+    forwarding(&fixture, &*runtime, port).await;
+    fixture.clean().await;
+}
+
+#[tokio::test]
+async fn processes() {
+    match RuntimeFixture::process() {
+        Ok(fixture) => check_runtime(fixture, 18_231).await,
+        Err(error) => eprintln!("SKIPPED processes: {error}"),
+    }
+}
+
+#[tokio::test]
+async fn oci() {
+    match RuntimeFixture::oci() {
+        Ok(fixture) => check_runtime(fixture, 8080).await,
+        Err(error) => eprintln!("SKIPPED oci: {error}"),
+    }
+}
+
+#[tokio::test]
+async fn containerd() {
+    match RuntimeFixture::containerd().await {
+        Ok(fixture) => check_runtime(fixture, 8080).await,
+        Err(error) => eprintln!("SKIPPED containerd: {error}"),
+    }
+}

@@ -1,0 +1,30 @@
+//! The simulated routes pass the contract test of the real ones.
+use crate::routes_contract::{self, RoutesFixture, range};
+use futures::FutureExt as _;
+use node::network::routes::{DesiredRoutes, Routes as _};
+use simulation::adapters::services::Applied;
+
+struct Simulated(Applied<DesiredRoutes>);
+
+impl RoutesFixture for Simulated {
+    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+        self.0.apply(desired).now_or_never().expect("it does not wait")
+    }
+
+    fn remove(&self) -> Result<(), String> {
+        self.0.remove().now_or_never().expect("it does not wait")
+    }
+
+    fn flush(&self) {
+        self.0.reinstall();
+    }
+
+    fn next_hop(&self, pods: u8) -> Option<String> {
+        self.0.last()?.others.iter().rfind(|route| route.range == range(pods)).map(|route| route.address.to_string())
+    }
+}
+
+#[test]
+fn the_simulated_routes_keep_the_contract() {
+    routes_contract::check(&Simulated(Applied::default()));
+}
