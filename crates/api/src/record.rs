@@ -15,6 +15,8 @@ use rkyv::{Archive, Archived, Serialize};
 
 /// The format's version, the first byte of every record.
 pub const VERSION: u8 = 1;
+/// Bytes of a record without its commands.
+const ENTRY_HEAD_BYTES: usize = 1 + size_of::<ArchivedEntryV1<'_>>();
 
 #[derive(Archive, Serialize)]
 struct EntryV1<'a> {
@@ -121,7 +123,7 @@ impl std::error::Error for RecordError {}
 pub fn encode(entry: &Entry) -> Result<Bytes, RecordError> {
     let v1 =
         EntryV1 { time: entry.time.0, epoch: entry.epoch, commands: entry.commands.iter().map(command_v1).collect() };
-    let mut bytes = Vec::with_capacity(entry.commands.iter().map(size).sum());
+    let mut bytes = Vec::with_capacity(ENTRY_HEAD_BYTES + entry.commands.iter().map(command_size).sum::<usize>());
     bytes.push(VERSION);
     let bytes = rkyv::api::high::to_bytes_in::<_, rancor::Error>(&v1, bytes);
     bytes.map(Bytes::from).map_err(|error| RecordError::Damaged(error.to_string()))
@@ -142,15 +144,32 @@ pub fn decode(bytes: &[u8]) -> Result<Entry, RecordError> {
     Ok(Entry { time: Millis(v1.time.into()), epoch: v1.epoch.into(), commands })
 }
 
-/// Estimates the encoded size of a command in bytes.
-fn size(command: &Command) -> usize {
-    const COMMAND: usize = 256;
-    const WRITE: usize = 512;
-    let texts = command.writes.iter().map(|write| match &write.change {
-        Change::Put(body) => WRITE + body.text.len(),
-        Change::Delete => WRITE,
-    });
-    COMMAND + texts.sum::<usize>()
+/// Returns the bytes that a command takes in a record.
+#[must_use]
+pub fn command_size(command: &Command) -> usize {
+    let texts = command.actor.len() + command.agent.len() + command.note.len();
+    size_of::<ArchivedCommandV1<'_>>() + texts + command.writes.iter().map(write_size).sum::<usize>()
+}
+
+/// Returns the bytes that a write takes in a record.
+#[must_use]
+pub fn write_size(Write { key, change, .. }: &Write) -> usize {
+    let body = match change {
+        Change::Put(body) => body.text.len() + facet_size(&body.facet),
+        Change::Delete => 0,
+    };
+    size_of::<ArchivedWriteV1<'_>>() + key.resource.len() + key.namespace.len() + key.name.len() + body
+}
+
+/// Returns the bytes that a facet adds to a write. With many short labels, they exceed the bytes of the JSON.
+#[must_use]
+pub fn facet_size(facet: &Facet) -> usize {
+    const TEXT: usize = size_of::<Archived<Box<str>>>();
+    let pairs = facet.labels.iter().chain(&facet.fields).map(|(key, value)| 2 * TEXT + key.len() + value.len());
+    let owners =
+        facet.owners.iter().map(|owner| size_of::<ArchivedOwnerV1<'_>>() + owner.kind.len() + owner.name.len());
+    let amounts = facet.amounts.iter().map(|(name, amount)| TEXT + name.len() + size_of_val(amount));
+    pairs.chain(owners).chain(amounts).sum()
 }
 
 /// Encodes a facet for snapshots and checkpoints.
@@ -280,7 +299,13 @@ mod tests {
 
     fn entry() -> Entry {
         let value = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "x"}});
-        let facet = Facet { labels: vec![("a".into(), "b".into())], ..Facet::default() };
+        let facet = Facet {
+            labels: vec![("a".into(), "b".into())],
+            fields: vec![("spec.x".into(), "y".into())],
+            amounts: vec![("cpu".into(), 1)],
+            owners: vec![Owner { uid: 1, controller: true, block: false, kind: "Job".into(), name: "j".into() }],
+            ..Facet::default()
+        };
         let put = Change::Put(Body::new(&value, facet).expect("a body"));
         let key = Key::new("configmaps", "default", "x");
         let writes = vec![
@@ -300,9 +325,10 @@ mod tests {
     }
 
     #[test]
-    fn a_record_reads_back() {
+    fn a_record_reads_back_and_has_the_computed_size() {
         let bytes = encode(&entry()).expect("encodes");
         assert_eq!(decode(&bytes), Ok(entry()));
+        assert_eq!(bytes.len(), ENTRY_HEAD_BYTES + command_size(&entry().commands[0]));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::raft::state_machine::Raft;
 use crate::raft::types::{Record, Term, Types};
 use crate::rpc::codec::{Request, Response};
 use crate::state::{Leadership, MemberState};
-use api::command::{Change, Command, Entry, Outcome};
+use api::command::{Command, Entry, Outcome};
 use api::limits::{COMMAND_WRITES_MAX, ENTRY_COMMANDS_MAX};
 use api::record;
 use api::revision::Millis;
@@ -201,6 +201,9 @@ impl Submitter {
         if commands.is_empty() || commands.len() > ENTRY_COMMANDS_MAX {
             return ProposalResult::NotAccepted(format!("a batch cannot have {} commands", commands.len()));
         }
+        if bytes > COMMAND_BYTES_MAX {
+            return ProposalResult::NotAccepted(format!("a batch cannot have {bytes} bytes"));
+        }
         self.enqueue(commands, bytes, epoch, true).await
     }
 
@@ -248,17 +251,9 @@ fn give_up(unknown: Option<String>, refusal: String) -> SubmitError {
     }
 }
 
-/// Estimates the command's bytes in the log, and checks the limits.
+/// Returns the command's bytes in the log, and checks the limits.
 fn checked_size(command: &Command) -> Result<usize, SubmitError> {
-    const HEAD: usize = 128;
-    let bodies = command.writes.iter().map(|write| {
-        let body = match &write.change {
-            Change::Put(body) => body.text.len() + HEAD,
-            Change::Delete => 0,
-        };
-        HEAD + write.key.namespace.len() + write.key.name.len() + body
-    });
-    let bytes = HEAD + command.note.len() + command.actor.len() + bodies.sum::<usize>();
+    let bytes = record::command_size(command);
     if bytes > COMMAND_BYTES_MAX {
         return Err(SubmitError::TooLarge(format!("{bytes} bytes, of {COMMAND_BYTES_MAX} allowed")));
     }

@@ -17,7 +17,7 @@ use crate::framework::owner_references::{
 };
 use crate::framework::pods::{Pod, from_template, generate_name};
 use crate::framework::quota::allowed_count;
-use crate::framework::writes::{begin_deletion, create, replace, size_bytes};
+use crate::framework::writes::{begin_deletion, create, replace};
 use crate::framework::{events, failure_backoff, retry_rejected};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_DAEMONS, COMMAND_BYTES, POD_EVENTS_MAX, QUOTA_RETRY_MILLIS};
 use api::command::Write;
@@ -25,6 +25,7 @@ use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
 use api::object::Object;
 use api::object::key::Key;
+use api::record::write_size;
 use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{at, number, set, text};
@@ -167,7 +168,7 @@ impl DaemonSetSync<'_> {
     /// Adds a write and returns true, unless its key is already written. The next decision repeats a skipped write.
     fn put(&mut self, write: Option<Write>) -> bool {
         let Some(write) = write.filter(|write| !self.written.contains(&write.key)) else { return false };
-        self.bytes += size_bytes(&write);
+        self.bytes += write_size(&write);
         self.written.insert(write.key.clone());
         self.writes.push(write);
         true

@@ -6,7 +6,7 @@ use crate::framework::owner_references::{
 };
 use crate::framework::pods::{Pod, Prototype, from_template, generate_name};
 use crate::framework::quota::allowed_count;
-use crate::framework::writes::{begin_deletion, replace, size_bytes};
+use crate::framework::writes::{begin_deletion, replace};
 use crate::framework::{binds, events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
 use api::command::Write;
@@ -16,6 +16,7 @@ use api::injected_bugs::{Bug, injected};
 use api::kinds::conditions::{self, StatusCondition, put};
 use api::object::Object;
 use api::object::key::Key;
+use api::record::write_size;
 use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{at, list, number, set, unset};
@@ -166,7 +167,7 @@ struct ReplicaSetSync<'a> {
 impl ReplicaSetSync<'_> {
     fn put(&mut self, write: Option<Write>) {
         if let Some(write) = write {
-            self.bytes += size_bytes(&write);
+            self.bytes += write_size(&write);
             self.writes.push(write);
         }
     }

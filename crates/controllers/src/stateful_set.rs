@@ -14,7 +14,7 @@ use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
 use crate::framework::pods::Pod;
-use crate::framework::writes::{begin_deletion, create, remove, replace, size_bytes};
+use crate::framework::writes::{begin_deletion, create, remove, replace};
 use crate::framework::{events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES};
 use api::command::Write;
@@ -23,6 +23,7 @@ use api::event_recorder::KubernetesEvent;
 use api::injected_bugs::{Bug, injected};
 use api::object::Object;
 use api::object::key::Key;
+use api::record::write_size;
 use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{at, number, text};
@@ -154,7 +155,7 @@ impl<'a> StatefulSetSync<'a> {
     /// Adds a write and returns true, unless its key is already written. The next decision repeats a skipped write.
     fn put(&mut self, write: Option<Write>) -> bool {
         let Some(write) = write.filter(|write| !self.written.contains(&write.key)) else { return false };
-        self.bytes += size_bytes(&write);
+        self.bytes += write_size(&write);
         self.written.insert(write.key.clone());
         self.writes.push(write);
         true

@@ -7,6 +7,7 @@ use api::kinds::deletion::mark_deleted;
 use api::kinds::strategy::GraceSeconds;
 use api::object::Object;
 use api::object::key::Key;
+use api::record::write_size;
 use api::revision::Millis;
 use api::unstructured::{list, number, set, text, unset};
 use serde_json::Value;
@@ -25,21 +26,12 @@ pub(crate) fn replace(object: &Object, value: &Value) -> Option<Write> {
     (!unchanged).then(|| Write { key: object.key.clone(), condition, change: Change::Put(body) })
 }
 
-/// About how many bytes a write takes in the log.
-pub(crate) fn size_bytes(write: &Write) -> usize {
-    let body = match &write.change {
-        Change::Put(body) => body.text.len(),
-        Change::Delete => 0,
-    };
-    body + write.key.namespace.len() + write.key.name.len()
-}
-
 /// Takes as many writes as one command of a sweep may hold.
 pub(crate) fn batch(writes: &mut dyn Iterator<Item = Write>) -> Vec<Write> {
     let (mut some, mut bytes) = (Vec::new(), 0);
     while some.len() < SWEEP_WRITES && bytes < COMMAND_BYTES {
         let Some(write) = writes.next() else { break };
-        bytes += size_bytes(&write);
+        bytes += write_size(&write);
         some.push(write);
     }
     some

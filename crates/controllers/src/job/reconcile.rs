@@ -7,12 +7,13 @@ use super::pods::{JobPod, TRACKING, tracked};
 use super::spec::JobSpec;
 use crate::framework::events;
 use crate::framework::owner_references::{controlled, without_owners};
-use crate::framework::writes::{begin_deletion_without, drop_finalizer, replace, size_bytes, without_finalizer};
+use crate::framework::writes::{begin_deletion_without, drop_finalizer, replace, without_finalizer};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
 use api::command::{Change, Write};
 use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
 use api::object::Object;
+use api::record::write_size;
 use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{at, number, text};
@@ -83,7 +84,7 @@ impl<'a> JobSync<'a> {
 
     pub(super) fn put(&mut self, write: Option<Write>) {
         if let Some(write) = write {
-            self.bytes += size_bytes(&write);
+            self.bytes += write_size(&write);
             self.writes.push(write);
         }
     }
