@@ -4,6 +4,9 @@
 pub const OBJECT_BYTES_MAX: usize = 1_536 * 1024;
 /// Bytes of one request body.
 pub const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// Pod affinity terms, anti-affinity terms and topology spread constraints of one pod, together. The scheduler's work
+/// grows with the square of this number. Kubernetes has no limit.
+pub const POD_TOPOLOGY_RULES_MAX: usize = 64;
 /// Writes in one command (one atomic change).
 pub const COMMAND_WRITES_MAX: usize = 4_096;
 /// Commands in one entry of the log.

@@ -31,7 +31,10 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "pods",
     default: |_, pod| defaults::default(pod),
     validate: |_, object, errors| validate(&object["spec"], errors),
-    validate_create: |_, pod, errors| validation::validate_create(&pod["spec"], errors),
+    validate_create: |_, pod, errors| {
+        validation::validate_create(&pod["spec"], errors);
+        affinity::validate_create(pod, errors);
+    },
     validate_update: |_, old, new, errors| update::validate(&old["spec"], &new["spec"], errors),
     subresources: &[
         SubresourceStrategy {

@@ -253,3 +253,27 @@ fn what_variables_and_files_may_hold_of_a_pod() {
     files["spec"]["volumes"][0]["downwardAPI"]["items"][0]["fieldRef"]["fieldPath"] = "metadata.labels".into();
     assert_eq!(message(created("Pod", files)), "");
 }
+
+#[test]
+fn label_keys_and_the_number_of_affinity_terms() {
+    const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+    let app = json!({"matchLabels": {"app": "a"}});
+    for (mut term, count, wanted) in [
+        (json!({"labelSelector": app, "matchLabelKeys": ["k"], "mismatchLabelKeys": ["app"]}), 64, None),
+        (json!({}), 65, Some("[64]")),
+        (json!({"mismatchLabelKeys": ["k"]}), 1, Some("[0].mismatchLabelKeys")),
+        (json!({"labelSelector": app, "matchLabelKeys": ["a b"]}), 1, Some("[0].matchLabelKeys[0]")),
+        (
+            json!({"labelSelector": app, "matchLabelKeys": ["k"], "mismatchLabelKeys": ["k"]}),
+            1,
+            Some("[0].matchLabelKeys[0]"),
+        ),
+        (json!({"labelSelector": app, "matchLabelKeys": ["app"]}), 1, Some("[0][0]")),
+    ] {
+        term["topologyKey"] = "zone".into();
+        let mut pod = pod(json!({"affinity": {"podAffinity": {REQUIRED: vec![term; count]}}}), json!({}));
+        pod["metadata"]["labels"] = json!({"app": "a"});
+        let wanted = wanted.map(|end| format!("spec.affinity.podAffinity.{REQUIRED}{end}"));
+        assert_eq!(fields(created("Pod", pod)), Vec::from_iter(wanted));
+    }
+}

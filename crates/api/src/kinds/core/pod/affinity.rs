@@ -1,4 +1,5 @@
 //! Validates a pod's affinity, tolerations, topology spread constraints and node selectors.
+use crate::limits::POD_TOPOLOGY_RULES_MAX;
 use crate::validation::checks::{child_path, invalid_each, items, number, one_of, optional_one_of, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
@@ -108,6 +109,7 @@ fn validate_pod_term(term: &Value, path: &str, errors: &mut FieldErrors) {
     for space in texts(term, "namespaces") {
         invalid_each(&child_path(path, "namespace"), space, names::label(space), errors);
     }
+    validate_label_keys(term, path, errors);
     let key = text(term, "topologyKey");
     if key.is_empty() {
         errors.required(child_path(path, "topologyKey"), "can not be empty");
@@ -178,8 +180,59 @@ fn validate_spread_constraint(constraint: &Value, path: &str, errors: &mut Field
     if !constraint["labelSelector"].is_null() {
         labels::validate_selector(&constraint["labelSelector"], &child_path(path, "labelSelector"), errors);
     }
-    let keys = items(constraint, "matchLabelKeys");
-    if !keys.is_empty() && constraint["labelSelector"].is_null() {
-        errors.forbidden(child_path(path, "matchLabelKeys"), "must not be specified when labelSelector is not set");
+    validate_label_keys(constraint, path, errors);
+}
+
+/// Validates `matchLabelKeys` and `mismatchLabelKeys` of an affinity term or a spread constraint.
+fn validate_label_keys(rule: &Value, path: &str, errors: &mut FieldErrors) {
+    for member in ["matchLabelKeys", "mismatchLabelKeys"] {
+        let keys = texts(rule, member);
+        if !keys.is_empty() && rule["labelSelector"].is_null() {
+            errors.forbidden(child_path(path, member), "must not be specified when labelSelector is not set");
+            continue;
+        }
+        for (index, key) in keys.into_iter().enumerate() {
+            invalid_each(&format!("{path}.{member}[{index}]"), key, names::qualified(key), errors);
+        }
+    }
+    let mismatched = BTreeSet::from_iter(texts(rule, "mismatchLabelKeys"));
+    for (index, key) in texts(rule, "matchLabelKeys").into_iter().enumerate() {
+        if mismatched.contains(key) {
+            let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
+            errors.invalid_text(format!("{path}.matchLabelKeys[{index}]"), key, detail);
+        }
+    }
+}
+
+/// The checks of a new pod's affinity terms and spread constraints. A stored pod that fails them can still be updated.
+pub(crate) fn validate_create(pod: &Value, errors: &mut FieldErrors) {
+    let constraints = items(&pod["spec"], "topologySpreadConstraints").iter().enumerate();
+    let mut rules: Vec<_> =
+        constraints.map(|(index, rule)| (format!("spec.topologySpreadConstraints[{index}]"), rule)).collect();
+    for member in ["podAffinity", "podAntiAffinity"] {
+        let terms = |list| items(&pod["spec"]["affinity"][member], list).iter().enumerate();
+        let path = |list, index| format!("spec.affinity.{member}.{list}[{index}]");
+        rules.extend(terms(REQUIRED).map(|(index, term)| (path(REQUIRED, index), term)));
+        rules.extend(
+            terms(PREFERRED)
+                .map(|(index, term)| (path(PREFERRED, index) + ".podAffinityTerm", &term["podAffinityTerm"])),
+        );
+    }
+    if let Some((path, _)) = rules.get(POD_TOPOLOGY_RULES_MAX) {
+        let detail =
+            format!("a pod may have at most {POD_TOPOLOGY_RULES_MAX} pod affinity terms and spread constraints");
+        return errors.forbidden(path.clone(), &detail);
+    }
+    for (path, rule) in rules {
+        let selector = &rule["labelSelector"];
+        let in_expressions: BTreeSet<_> =
+            items(selector, "matchExpressions").iter().map(|entry| text(entry, "key")).collect();
+        for (index, key) in texts(rule, "matchLabelKeys").into_iter().enumerate() {
+            let selected = in_expressions.contains(key) || selector["matchLabels"][key].is_string();
+            // A key that is not among the pod's labels has no effect.
+            if selected && pod["metadata"]["labels"][key].is_string() {
+                errors.invalid_text(format!("{path}[{index}]"), key, "exists in both matchLabelKeys and labelSelector");
+            }
+        }
     }
 }
