@@ -67,19 +67,15 @@ fn better_victim<'a>(command: &'a AppliedCommand, victim: &Object) -> Option<&'a
         return None;
     }
     command.read.list("pods", None).map(|pod| &**pod).find(|pod| {
-        // With a second pending pod, another command of the same decision may have taken this pod.
-        let only_one_preemptor = || {
-            let stronger: Vec<_> = pending_pods(command).filter(|pending| priority(pending) > priority(pod)).collect();
-            let preemptors = pending_pods(command).filter(|pending| may_preempt(pending, victim));
-            stronger.iter().map(|pod| pod.uid).eq(preemptors.map(|pod| pod.uid)) && stronger.len() == 1
-        };
         node_of(pod) == node_of(victim)
             && pod.facet.field("status.phase") == Some("Running")
             && pod.facet.deleting.is_none()
             && ["cpu", "memory"].iter().all(|name| pod.facet.amount(name) >= victim.facet.amount(name))
             && disruptions_allowed(&command.read, pod).is_none()
             && victims(command).all(|event| event.object.uid != pod.uid)
-            && only_one_preemptor()
+            && pending_pods(command)
+                .filter(|pending| may_preempt(pending, victim))
+                .all(|pending| may_preempt(pending, pod))
     })
 }
 
