@@ -12,7 +12,7 @@ use crate::kinds::core::pod::references::{VolumeClaim, volume_claims};
 use crate::object::Object;
 use crate::object::key::Key;
 use crate::revision::Millis;
-use crate::unstructured::{set, text};
+use crate::unstructured::set;
 use objects::{CLAIMS, CLASSES, Claim, Class, SELECTED_NODE, VOLUMES, Volume};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,11 +30,21 @@ const MISSING_VOLUME: &str = "node(s) unavailable due to one or more pvc(s) boun
 /// The volumes and claims of earlier pods in the same decision, which the view does not show yet.
 #[derive(Clone, Debug, Default)]
 pub struct Taken {
-    /// The bound claims that a command already depends on.
-    guarded: BTreeSet<Key>,
     volumes: BTreeSet<Key>,
-    /// For each claim that is being written: the pod's group and the claim's new volume, if it has both.
-    claims: BTreeMap<Key, Option<(String, Value)>>,
+    /// The claims that the decision writes.
+    claims: BTreeSet<Key>,
+    /// The bound claims that the current command already depends on.
+    guarded: BTreeSet<Key>,
+    /// The new volume of each unbound claim of the current command, or `None` if a provisioner must create it.
+    shared: BTreeMap<Key, Option<Value>>,
+}
+
+impl Taken {
+    /// Starts the next command. Its pods cannot rely on the writes of earlier commands, which may fail.
+    pub fn begin_command(&mut self) {
+        self.guarded.clear();
+        self.shared.clear();
+    }
 }
 
 /// Why no node can be tried for a pod.
@@ -68,13 +78,14 @@ struct DelayedClaim {
 /// The claims of one pod, decoded once for the checks of all nodes.
 #[derive(Clone, Debug, Default)]
 pub struct PodVolumes {
-    group: String,
     claims: Vec<Key>,
     bound: Vec<Value>,
     /// Writes of the bound claims that change nothing. They refuse the pod's binding if a claim has been deleted
     /// meanwhile, because storage protection does not wait for a pod without a node.
     guards: Vec<Write>,
     delayed: Vec<DelayedClaim>,
+    /// The classes of the claims whose volumes are provisioned for an earlier pod of the same command.
+    awaited: Vec<Class>,
     /// A reason that applies to every node.
     refusal: Option<&'static str>,
 }
@@ -86,7 +97,7 @@ impl PodVolumes {
     /// # Errors
     /// If a claim is missing, lost, being deleted, or waits for a controller.
     pub fn prepare(reader: &dyn ObjectReader, pod: &Object, value: &Value, taken: &Taken) -> Result<Self, Blocked> {
-        let mut volumes = Self { group: text(value, "/spec/schedulingGroup/podGroupName").into(), ..Self::default() };
+        let mut volumes = Self::default();
         for reference in volume_claims(value) {
             let claim = usable_claim(reader, pod, &reference).map_err(Blocked::Unschedulable)?;
             if !volumes.claims.contains(&claim.object.key) {
@@ -101,14 +112,15 @@ impl PodVolumes {
     fn add(&mut self, reader: &dyn ObjectReader, claim: Claim, taken: &Taken) -> Result<(), Blocked> {
         let key = &claim.object.key;
         self.claims.push(key.clone());
-        // The pods of a group share a command, which may write a key only once.
-        if claim.phase() == "Bound" && (self.group.is_empty() || !taken.guarded.contains(key)) {
+        // The pods of a gang share a command, which may write a key only once.
+        if claim.phase() == "Bound" && !taken.guarded.contains(key) {
             let (condition, change) = (Condition::Revision(claim.object.revision), Change::Put(claim.object.body()));
             self.guards.push(Write { key: key.clone(), condition, change });
         }
-        match taken.claims.get(key) {
-            Some(Some((group, volume))) if *group == self.group => self.bound.push(volume.clone()),
-            Some(_) => return Err(Blocked::Later),
+        match taken.shared.get(key) {
+            Some(Some(volume)) => self.bound.push(volume.clone()),
+            Some(None) => self.awaited.extend(Class::read(reader, claim.class_name())),
+            None if taken.claims.contains(key) => return Err(Blocked::Later),
             None if claim.phase() == "Bound" => match reader.get(VOLUMES, "", claim.volume_name()) {
                 Some(volume) => self.bound.push(volume.value()),
                 None => self.refusal = Some(MISSING_VOLUME),
@@ -116,6 +128,24 @@ impl PodVolumes {
             None => self.delayed.push(DelayedClaim::new(reader, claim, taken).map_err(Blocked::Unschedulable)?),
         }
         Ok(())
+    }
+
+    /// Returns a hash of everything that [`PodVolumes::check`] reads, apart from the node.
+    #[must_use]
+    pub fn fingerprint(&self) -> [u8; 32] {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(self.refusal.unwrap_or("").as_bytes());
+        let classes = self.awaited.iter().chain(self.delayed.iter().map(|delayed| &delayed.class));
+        for value in self.bound.iter().chain(classes.map(|class| &class.value)) {
+            hasher.update(value.to_string().as_bytes());
+        }
+        for DelayedClaim { claim, candidates, provisions, .. } in &self.delayed {
+            hasher.update(&[u8::from(*provisions)]).update(&claim.object.hash.to_le_bytes());
+            for volume in candidates {
+                hasher.update(&volume.object.hash.to_le_bytes());
+            }
+        }
+        hasher.finalize().into()
     }
 
     /// Checks one node without decoding it.
@@ -157,16 +187,17 @@ impl PodVolumes {
             }
             chosen.push(existing);
         }
-        Some(chosen)
+        self.awaited.iter().all(|class| class.allows(node)).then_some(chosen)
     }
 
     /// Binds the pod's unbound claims for a node that [`PodVolumes::check`] accepted, and records them in `taken`.
     pub fn bind(&self, node: &Object, now: Millis, taken: &mut Taken) -> Binding {
         let Some(chosen) = self.choose(node) else { return Binding { writes: Vec::new(), ready: false } };
-        let mut binding = Binding { writes: Vec::new(), ready: true };
+        let mut binding = Binding { writes: Vec::new(), ready: self.awaited.is_empty() };
         for (DelayedClaim { claim, class, .. }, existing) in self.delayed.iter().zip(chosen) {
             if claim.selected_node().is_some() {
                 binding.ready = false;
+                taken.shared.insert(claim.object.key.clone(), None);
                 continue;
             }
             taken.volumes.extend(existing.map(|volume| volume.object.key.clone()));
@@ -178,8 +209,8 @@ impl PodVolumes {
             let writes = volume.clone().and_then(|volume| claim.bind(old, volume, now));
             binding.ready &= writes.is_some();
             binding.writes.extend(writes.unwrap_or_else(|| select_node(claim, node).into_iter().collect()));
-            let shared = volume.filter(|_| !self.group.is_empty()).map(|volume| (self.group.clone(), volume));
-            taken.claims.insert(claim.object.key.clone(), shared);
+            taken.claims.insert(claim.object.key.clone());
+            taken.shared.insert(claim.object.key.clone(), volume);
         }
         if binding.ready {
             binding.writes.extend_from_slice(&self.guards);

@@ -262,15 +262,15 @@ fn an_immediate_class_needs_no_pod_and_a_pod_with_a_node_needs_no_scheduler() {
 #[test]
 fn the_scheduler_binds_volume_and_claim_and_later_pods_follow_the_volume() {
     let (mut storage, mut taken, none) = (Storage::new(), Taken::default(), Taken::default());
-    let group = json!({"schedulingGroup": {"podGroupName": "g"}});
-    storage.pod("a", "c", group.clone());
-    storage.pod("peer", "c", group);
+    storage.pod("a", "c", json!({}));
     storage.pod("b", "c", json!({}));
     assert_eq!(storage.refusal("a", "n1", &none), "persistentvolumeclaim \"c\" not found");
     storage.claim("c", json!({}));
     let binding = storage.schedule("a", "n2", &mut taken).expect("it fits");
-    assert_eq!([storage.refusal("b", "n2", &taken), storage.refusal("peer", "n2", &taken)], ["later", ""]);
-    assert!(binding.ready && storage.refusal("peer", "n1", &taken).contains("node affinity"));
+    assert_eq!(storage.refusal("b", "n2", &taken), "");
+    assert!(binding.ready && storage.refusal("b", "n1", &taken).contains("node affinity"));
+    taken.begin_command();
+    assert_eq!(storage.refusal("b", "n2", &taken), "later");
     storage.0.submit(binding.writes, "");
     let revision = storage.0.view().revision();
     storage.0.settle();

@@ -3,6 +3,7 @@
 //! Each of them catches up with the cluster's journal when it is used. Keeping or dropping one changes only the cost of
 //! a decision.
 mod index;
+mod refusals;
 
 use crate::class::Class;
 use crate::cluster::Cluster;
@@ -13,6 +14,7 @@ use crate::plugins::cycle::Cycle;
 use crate::schedule_one::{self, Diagnosis};
 use crate::topology::{Counter, Query};
 use index::ClassIndex;
+use refusals::RefusalRecords;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -35,6 +37,7 @@ struct KeptCounter {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Indexes {
     by_class: BTreeMap<Id, (Arc<Class>, ClassIndex)>,
+    refusals: RefusalRecords,
     /// How often the search for a feasible node has looked at a node.
     pub(crate) visits: usize,
 }
@@ -68,6 +71,17 @@ impl Indexes {
         cycle: Cycle<'a>,
         seed: Id,
     ) -> Result<NodeRef<'a>, Diagnosis> {
+        if let Some(diagnosis) = self.refusals.diagnose(cycle, &mut self.visits) {
+            return Err(diagnosis);
+        }
+        self.search(class, cycle, seed).inspect_err(|diagnosis| {
+            if class.named_nodes.is_none() && !diagnosis.refusals.any_by_topology() {
+                self.refusals.add(cycle, &mut self.visits);
+            }
+        })
+    }
+
+    fn search<'a>(&mut self, class: &Arc<Class>, cycle: Cycle<'a>, seed: Id) -> Result<NodeRef<'a>, Diagnosis> {
         if cycle.volumes.is_some() || class.named_nodes.is_some() {
             self.visits += class.node_count(cycle.cluster);
             return schedule_one::select(cycle, seed);
@@ -100,6 +114,7 @@ impl Batch {
         let few = self.counters.0.len() <= COUNTERS_MAX;
         self.counters.0.retain(|_, kept| few && cluster.changes_since(kept.position).is_some());
         self.indexes.by_class.retain(|_, (_, index)| cluster.changes_since(index.position).is_some());
+        self.indexes.refusals.drop_outdated(cluster);
     }
 
     pub(crate) fn namespaces_changed(&mut self) {
@@ -111,6 +126,7 @@ impl Batch {
 
     pub(crate) fn profiles_changed(&mut self) {
         self.indexes.by_class.clear();
+        self.indexes.refusals = RefusalRecords::default();
     }
 
     /// Whether each index and its counters equal their rebuild after they have caught up.

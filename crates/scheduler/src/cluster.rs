@@ -23,6 +23,8 @@ pub(crate) struct Cluster {
     pub(crate) summary: Summary,
     /// Changes whenever the set of `summary.terms` changes.
     pub(crate) terms_version: u64,
+    /// The position in the journal after the last change of a Node object.
+    pub(crate) nodes_changed_at: usize,
     journal: VecDeque<JournalEntry>,
     journal_start: usize,
 }
@@ -88,6 +90,10 @@ impl Cluster {
         self.at(self.row_of(id)?)
     }
 
+    pub(crate) fn is_nominated(&self, pod: &PodInfo, node: Id) -> bool {
+        self.row_of(node).is_some_and(|row| self.table[row].nominated.contains_key(&(pod.priority(), pod.id)))
+    }
+
     /// Returns all rows in the order of their ids.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (Id, Row)> {
         self.rows.iter().map(|(id, row)| (*id, *row))
@@ -122,6 +128,7 @@ impl Cluster {
         self.count_node(row, -1);
         self.table[row].info = info.map(Arc::new);
         self.count_node(row, 1);
+        self.nodes_changed_at = self.position();
         self.free_row_if_unused(id, row);
     }
 

@@ -10,7 +10,7 @@ use crate::cluster::node::{NodeInfo, Presence};
 use crate::explanation::Explanation;
 use crate::id::Id;
 use crate::limits::NODE_VISITS_MAX;
-use crate::pod::PodInfo;
+use crate::pod::{PodInfo, obstacle};
 use crate::preemption::Plan;
 use crate::profile::configuration::Configuration;
 use api::command::Write;
@@ -67,10 +67,27 @@ impl<'a> Pass<'a> {
     pub(crate) fn decide(mut self) -> Decision {
         self.run();
         self.planner.roll_back(0);
+        self.report_refused_groups();
         if let Some(warning) = writes::configuration_warning(self.commands.context, self.configuration) {
             self.commands.decision.push(vec![warning], writes::note("configuration", Some("invalid")));
         }
         self.commands.decision
+    }
+
+    /// Sets the condition of the groups whose pods are scheduled one by one, if all of them are unschedulable.
+    fn report_refused_groups(&mut self) {
+        const PROBLEM: &str = "no pod of the group can be scheduled; see the conditions of its pods";
+        let context = self.commands.context;
+        for (key, state) in &self.groups {
+            if matches!(state, GroupState::NoneBound)
+                && !self.planner.cluster.summary.group_members.contains_key(key)
+                && self.queue.members(key).all(|pod| pod.pending.unschedulable.is_some())
+                && let Some(group) = context.view.get_key(key)
+            {
+                let condition = writes::group_condition(context, group, Some(PROBLEM));
+                self.commands.decision.push(Vec::from_iter(condition), writes::note("node", None));
+            }
+        }
     }
 
     /// Runs up to `pod`. If the decision does not reach the pod, the pod is tried after the decision's last pod.
@@ -111,7 +128,6 @@ impl<'a> Pass<'a> {
             }
             match self.schedule(pod) {
                 _ if self.planner.explanation.is_some() => return,
-                Progress::EndsDecision => return self.commands.continue_later(),
                 Progress::Idle if class.represents_lane(pod, self.planner.cluster) => cursor.skip_lane(),
                 Progress::Postponed => {
                     postponed = Some(pod.priority());
@@ -121,7 +137,7 @@ impl<'a> Pass<'a> {
                     counted.insert(class.id);
                     visits += class.node_count(self.planner.cluster);
                 }
-                Progress::Idle | Progress::Wrote => {}
+                Progress::Idle | Progress::Wrote | Progress::Uncounted => {}
             }
         }
     }
@@ -153,12 +169,19 @@ impl<'a> Pass<'a> {
     }
 
     fn schedule_alone(&mut self, pod: &Arc<PodInfo>) -> Progress {
+        if self.commands.written.contains(&pod.object.key) {
+            return Progress::Idle;
+        }
+        let taken = (!pod.claims.is_empty()).then(|| self.planner.taken.clone());
         match self.planner.attempt(pod, false) {
+            Attempt::Fits { volumes, .. } if !writes::fit_one_command(&volumes.writes) => {
+                self.planner.taken = taken.unwrap_or_default();
+                self.commands.refuse(pod, "the pod's claims and volumes are too large for one atomic command", false)
+            }
             Attempt::Fits { node, volumes } if !volumes.ready => self.wait_for_volumes(pod, &node, volumes.writes),
             Attempt::Fits { node, mut volumes } => {
                 if !self.commands.bind(pod, &node, &mut volumes.writes) {
-                    // Only this pod is too large, so its lane continues.
-                    return Progress::Wrote;
+                    return self.commands.refuse(pod, obstacle::TOO_LARGE, false);
                 }
                 self.commands.decision.push(volumes.writes, writes::note("node", Some(node.name())));
                 if !injected(Bug::ForgetsAssumed) {
@@ -166,7 +189,8 @@ impl<'a> Pass<'a> {
                 }
                 Progress::Wrote
             }
-            Attempt::Preempts { plan, message } => self.preempt(pod, plan, &message),
+            Attempt::Preempts { .. } if self.planner.has_preempted => Progress::Idle,
+            Attempt::Preempts { plan, message, .. } => self.preempt(pod, plan, &message),
             Attempt::Refused { message, keeps_nomination } => self.commands.refuse(pod, &message, keeps_nomination),
             Attempt::Later => self.commands.postpone(),
         }
@@ -186,7 +210,7 @@ impl<'a> Pass<'a> {
 
     fn preempt(&mut self, pod: &Arc<PodInfo>, plan: Plan, message: &str) -> Progress {
         self.planner.budgets.charge(&plan);
-        let note = writes::note("nominated", Some(plan.node.name()));
+        let (node, note) = (plan.node.id, writes::note("nominated", Some(plan.node.name())));
         let placement = Placement { pod: pod.clone(), node: plan.node, victims: plan.victims };
         if placement.is_in_progress() {
             return self.commands.refuse(pod, message, true);
@@ -197,7 +221,9 @@ impl<'a> Pass<'a> {
             let message = format!("{message} preemption: the victims are too large for one atomic command.");
             return self.commands.refuse(pod, &message, false);
         };
-        self.commands.decision.push(writes, note);
-        Progress::EndsDecision
+        self.commands.push_nominations(writes, note);
+        self.planner.assume(pod, node, Presence::Nominated);
+        self.planner.has_preempted = true;
+        Progress::Uncounted
     }
 }

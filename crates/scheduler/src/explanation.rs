@@ -162,7 +162,7 @@ fn remedy(cycle: Cycle<'_>, reason: Reason, nodes: &[NodeRef<'_>]) -> Option<Str
         Reason::ExistingAntiAffinity => {
             format!("remove the pods whose anti-affinity matches this pod from the domain of {name}")
         }
-        Reason::NoVictims | Reason::PreemptionNotHelpful => return None,
+        Reason::NoVictims | Reason::VictimsTooLarge | Reason::PreemptionNotHelpful => return None,
     })
 }
 

@@ -1,5 +1,7 @@
 //! A pod as the scheduler sees it (upstream: `PodInfo`). Each revision of a pod is read once.
 mod excerpt;
+pub(crate) mod obstacle;
+pub(crate) mod resize;
 pub(crate) mod resources;
 pub(crate) mod template;
 pub(crate) mod terms;

@@ -1,14 +1,17 @@
 //! Finds the pods of lower priority whose removal lets a pod run (upstream: `DefaultPreemption`).
 use crate::cluster::node::{NodeInfo, NodeRef};
+use crate::limits::{VICTIM_BYTES_MAX, VICTIM_OVERHEAD_BYTES};
 use crate::plugins;
 use crate::plugins::cycle::{Cycle, Overlay};
 use crate::plugins::reason::{Reason, Refusals};
+use crate::pod::obstacle::is_too_large;
 use crate::pod::terms::label_selector;
 use crate::pod::{PodInfo, condition};
 use crate::schedule_one::Diagnosis;
 use api::kinds::core::pod::conditions::DISRUPTION_TARGET;
 use api::object::key::Key;
 use api::object::{Object, raw};
+use api::record::facet_size;
 use api::revision::Millis;
 use api::selector::LabelSelector;
 use serde_json::Value;
@@ -22,6 +25,15 @@ const BUDGETS: &str = "poddisruptionbudgets.policy";
 pub(crate) const PREEMPTED: &str = "PreemptionByScheduler";
 pub(crate) const NEVER: &str = "not eligible due to preemptionPolicy=Never.";
 pub(crate) const WAITING: &str = "not eligible due to a terminating pod on the nominated node.";
+
+/// Restricts a search for victims.
+#[derive(Clone, Copy)]
+pub(crate) struct Scope<'a> {
+    /// The gang that is being placed. Preempting its own pods would not bring it closer to its `minCount`.
+    pub(crate) gang: Option<&'a Key>,
+    /// The caller only needs to know whether a plan exists.
+    pub(crate) any_plan: bool,
+}
 
 /// The pods that must leave one node.
 #[derive(Clone, Debug)]
@@ -97,6 +109,7 @@ pub(crate) fn search(
     cycle: Cycle<'_>,
     pod: &PodInfo,
     diagnosis: Diagnosis,
+    scope: Scope<'_>,
     budgets: &mut Budgets<'_>,
 ) -> Result<Plan, Refusals> {
     if let Some(refusals) = diagnosis.preemption {
@@ -106,7 +119,8 @@ pub(crate) fn search(
     let enough = profile.candidates_min.max(diagnosis.refusals.resolvable() * profile.candidates_percent / 100);
     let (mut plans, mut refusals, mut within_budgets) = (Vec::new(), Refusals::default(), false);
     for node in cycle.nodes(pod.seed()).filter(|node| is_resolvable(cycle, *node)) {
-        match plan(cycle, node, budgets) {
+        match plan(cycle, node, scope.gang, budgets) {
+            Ok(plan) if scope.any_plan => return Ok(plan),
             Ok(plan) => {
                 within_budgets |= plan.budget_violations == 0;
                 plans.push(plan);
@@ -123,10 +137,16 @@ pub(crate) fn search(
 
 /// Removes all pods of lower priority, and then puts back as many as possible: first those that a budget protects, and
 /// the most important first.
-fn plan(cycle: Cycle<'_>, node: NodeRef<'_>, budgets: &mut Budgets<'_>) -> Result<Plan, Reason> {
+fn plan(cycle: Cycle<'_>, node: NodeRef<'_>, gang: Option<&Key>, budgets: &mut Budgets<'_>) -> Result<Plan, Reason> {
     let mut overlay = without_lower_priorities(cycle, node)?;
     plugins::filter(cycle, node, &overlay)?;
     let mut lower: Vec<_> = node.state.bound_below(cycle.class.template.priority).collect();
+    let in_gang = |pod: &PodInfo| gang.is_some() && pod.group.as_ref() == gang;
+    for spared in lower.extract_if(.., |pod| !pod.is_terminating() && (in_gang(pod) || is_too_large(&pod.object))) {
+        overlay.change(cycle, node.info, spared, 1);
+        let reason = if in_gang(spared) { Reason::NoVictims } else { Reason::VictimsTooLarge };
+        plugins::filter(cycle, node, &overlay).or(Err(reason))?;
+    }
     // Of otherwise equal pods, a terminating pod is the better victim.
     lower.sort_by_key(|pod| (Reverse(importance(pod)), pod.is_terminating()));
     let mut used = budgets.used.clone();
@@ -142,7 +162,9 @@ fn plan(cycle: Cycle<'_>, node: NodeRef<'_>, budgets: &mut Budgets<'_>) -> Resul
             plan.budget_violations += usize::from(!allowed);
         }
     }
-    Ok(plan)
+    let written = plan.victims.iter().filter(|victim| !victim.is_terminating()).map(|victim| &victim.object);
+    let bytes: usize = written.map(|pod| pod.bytes.len() + facet_size(&pod.facet) + VICTIM_OVERHEAD_BYTES).sum();
+    if bytes > VICTIM_BYTES_MAX { Err(Reason::VictimsTooLarge) } else { Ok(plan) }
 }
 
 struct Budget<'a> {

@@ -1,6 +1,8 @@
 //! Selects the watch events that need a decision (upstream: `eventhandlers.go` and queueing hints).
 use crate::cluster::node::filters_equally;
 use crate::limits::CATCH_UP_CHANGES;
+use crate::pod::obstacle::is_too_large;
+use crate::pod::resize::Allocation;
 use crate::pod::{is_finished, node_name, scheduling_gates};
 use crate::profile::configuration::is_config_map;
 use api::kinds::scheduling::pod_group;
@@ -31,7 +33,14 @@ pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
 /// Returns the mutable fields by which a pod on a node can keep other pods out.
 fn footprint(pod: &Object) -> Option<impl PartialEq> {
     let node = node_name(pod).filter(|_| !is_finished(pod))?;
-    Some((node, &pod.facet.labels, &pod.facet.amounts, pod.facet.deleting.is_some()))
+    Some((
+        node,
+        &pod.facet.labels,
+        &pod.facet.amounts,
+        pod.facet.deleting.is_some(),
+        Allocation::of(pod),
+        is_too_large(pod),
+    ))
 }
 
 fn is_queued(pod: &Object) -> bool {

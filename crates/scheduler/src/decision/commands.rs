@@ -6,10 +6,11 @@ use crate::limits::{
     BACKLOG_PODS, BINDS_MAX, MESSAGE_MILLIS, MESSAGE_MILLIS_MAX, MESSAGE_MILLIS_PER_POD, REFUSALS_MAX,
     SCHEDULED_EVENTS_MAX, SCHEDULED_EVENTS_MAX_IN_BACKLOG,
 };
-use crate::pod::{PodInfo, nominated_node_name};
+use crate::pod::{PodInfo, nominated_node_name, obstacle};
 use crate::preemption::Budgets;
 use api::command::Write;
 use api::decision::Decision;
+use api::object::key::Key;
 use api::revision::Millis;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,8 +24,8 @@ pub(super) enum Progress {
     Wrote,
     /// The pod waits for the next decision.
     Postponed,
-    /// Later pods must see the new victims, nominations and budgets.
-    EndsDecision,
+    /// The result says nothing about the lane, and must not use up the node visits of later pods.
+    Uncounted,
 }
 
 /// A pod, its future node, and the pods that must leave that node first.
@@ -45,6 +46,8 @@ pub(super) struct Commands<'a> {
     pub(super) context: Context<'a>,
     pub(super) decision: Decision,
     pub(super) binds: usize,
+    /// The objects that nominating commands write. A later write in this decision would be refused.
+    pub(super) written: BTreeSet<Key>,
     refusals: usize,
     message_pause: u64,
     events_max: usize,
@@ -55,7 +58,15 @@ impl<'a> Commands<'a> {
         let message_pause = (pending_pods * MESSAGE_MILLIS_PER_POD).clamp(MESSAGE_MILLIS, MESSAGE_MILLIS_MAX);
         let events_max =
             if pending_pods > BACKLOG_PODS { SCHEDULED_EVENTS_MAX_IN_BACKLOG } else { SCHEDULED_EVENTS_MAX };
-        Self { context, decision: Decision::idle(), binds: 0, refusals: 0, message_pause, events_max }
+        Self {
+            context,
+            decision: Decision::idle(),
+            binds: 0,
+            written: BTreeSet::new(),
+            refusals: 0,
+            message_pause,
+            events_max,
+        }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -85,6 +96,9 @@ impl<'a> Commands<'a> {
 
     /// Marks the pod as unschedulable. If only the numbers in its message have changed, the write is delayed.
     pub(super) fn refuse(&mut self, pod: &PodInfo, message: &str, keeps_nomination: bool) -> Progress {
+        if obstacle::is_too_large(&pod.object) {
+            return self.refuse_too_large(pod);
+        }
         let same_nomination = keeps_nomination || pod.pending.nominated.is_none();
         if same_nomination && let Some(old) = &pod.pending.unschedulable {
             if old.message == message {
@@ -103,11 +117,25 @@ impl<'a> Commands<'a> {
         let nominated = nominated_node_name(&pod.object).filter(|_| keeps_nomination);
         let writes = writes::unschedulable(self.context, pod, message, nominated);
         if writes.is_empty() {
-            return Progress::Idle;
+            return self.refuse_too_large(pod);
         }
         self.refusals += 1;
         self.decision.push(writes, writes::note("node", None));
         Progress::Wrote
+    }
+
+    fn refuse_too_large(&mut self, pod: &PodInfo) -> Progress {
+        let cleared = pod.pending.nominated.and_then(|_| writes::clear_nomination(pod));
+        let writes = cleared.into_iter().chain(writes::too_large_event(self.context, pod));
+        self.decision.push(writes.collect(), writes::note("node", None));
+        Progress::Uncounted
+    }
+
+    /// Adds a command from `nominations`.
+    pub(super) fn push_nominations(&mut self, writes: Vec<Write>, note: String) {
+        self.written.extend(writes.iter().map(|write| write.key.clone()));
+        self.decision.push(writes, note);
+        self.continue_later();
     }
 
     /// Returns the writes that nominate the pods, delete their victims, charge the victims' budgets and clear the
@@ -119,22 +147,33 @@ impl<'a> Commands<'a> {
         cluster: &Cluster,
         budgets: &Budgets<'_>,
     ) -> Option<Vec<Write>> {
-        let mut all = Vec::new();
-        let mut written: BTreeSet<_> = placements.iter().map(|placement| placement.pod.id).collect();
+        let (mut all, mut cleared) = (Vec::new(), Vec::new());
+        let earlier = self.decision.commands.iter().flat_map(|command| &command.writes).map(|write| &write.key);
+        let mut written: BTreeSet<_> =
+            placements.iter().map(|placement| &placement.pod.object.key).chain(earlier).collect();
+        // Two gangs with mixed priorities must not clear each other's nominations in turn.
+        let priority = placements.iter().map(|placement| placement.pod.priority()).min()?;
         for Placement { pod, node, victims } in placements {
             let nomination = writes::unschedulable(self.context, pod, message, Some(node.name()));
             all.extend(Some(nomination).filter(|writes| !writes.is_empty())?);
             for victim in victims.iter().filter(|victim| !victim.is_terminating()) {
-                all.extend(writes::preempt(self.context, &victim.object, pod, node));
+                all.extend(writes::preempt(self.context, &victim.object, pod, node)?);
             }
-            let lower =
-                cluster.node(node.id)?.state.nominated.values().filter(|other| other.priority() < pod.priority());
-            all.extend(
-                lower.filter(|other| written.insert(other.id)).filter_map(|other| writes::clear_nomination(other)),
+            let lower = cluster.node(node.id)?.state.nominated.values().filter(|other| other.priority() < priority);
+            cleared.extend(
+                lower
+                    .filter(|other| written.insert(&other.object.key))
+                    .filter_map(|other| writes::clear_nomination(other)),
             );
         }
         let view = self.context.view;
         all.extend(budgets.used.iter().filter_map(|(key, used)| writes::charge_budget(view.get_key(key)?, *used)));
+        let required = all.len();
+        all.append(&mut cleared);
+        if !writes::fit_one_command(&all) {
+            // These pods lose their nominations later, when they no longer fit.
+            all.truncate(required);
+        }
         writes::fit_one_command(&all).then_some(all)
     }
 }

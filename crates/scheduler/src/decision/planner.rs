@@ -11,12 +11,13 @@ use crate::plugins::cycle::{Cycle, Overlay};
 use crate::plugins::inter_pod_affinity::matches_assumed_pods;
 use crate::plugins::reason::{Reason, Refusals, none_available};
 use crate::plugins::volume_binding::Volumes;
-use crate::pod::PodInfo;
-use crate::preemption::{self, Budgets, Plan};
+use crate::pod::{PodInfo, obstacle};
+use crate::preemption::{self, Budgets, Plan, Scope};
 use crate::profile::Plugin;
 use crate::profile::configuration::Configuration;
 use crate::schedule_one::{self, Diagnosis};
 use crate::topology::Counter;
+use api::object::key::Key;
 use api::volume_binding::{Binding, Blocked, Taken};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,6 +35,8 @@ pub(super) enum Attempt {
     Preempts {
         plan: Plan,
         message: String,
+        /// Only for a gang's pod with claims.
+        volumes: Option<Binding>,
     },
     Refused {
         message: Arc<str>,
@@ -51,8 +54,10 @@ pub(super) struct Planner<'a> {
     batch: Option<&'a mut Batch>,
     /// By equivalence id and `Cluster::terms_version`.
     classes: BTreeMap<(Id, u64), Arc<Class>>,
-    /// Refusals by class id and journal position.
-    refused: BTreeMap<(Id, usize), Attempt>,
+    /// Refusals and postponed preemptions by class id, journal position and gang.
+    refused: BTreeMap<(Id, usize, Option<Key>), Attempt>,
+    /// A decision preempts once, because the next preemption must see the new victims and budgets.
+    pub(super) has_preempted: bool,
     changes: Vec<(Id, Arc<PodInfo>, Presence, i64)>,
     pub(super) taken: Taken,
     pub(super) budgets: Budgets<'a>,
@@ -75,6 +80,7 @@ impl<'a> Planner<'a> {
             batch,
             classes: BTreeMap::new(),
             refused: BTreeMap::new(),
+            has_preempted: false,
             changes: Vec::new(),
             taken: Taken::default(),
             budgets: Budgets::new(context.view),
@@ -103,13 +109,19 @@ impl<'a> Planner<'a> {
         self.change(node, pod, presence, 1);
     }
 
-    pub(super) fn assume_preempted(&mut self, plan: &Plan) {
+    /// Removes the victims and the node's other terminating pods of lower priority. The next decision cannot tell them
+    /// apart, and it must find the same places for the rest of the gang.
+    pub(super) fn assume_preempted(&mut self, pod: &PodInfo, plan: &Plan) {
         self.budgets.charge(plan);
-        plan.victims.iter().for_each(|victim| self.change(plan.node.id, victim, Presence::Bound, -1));
+        let lower = self.cluster.node(plan.node.id).into_iter().flat_map(|node| node.state.bound_below(pod.priority()));
+        let terminating: Vec<_> = lower.filter(|other| other.is_terminating()).cloned().collect();
+        for victim in plan.victims.iter().filter(|victim| !victim.is_terminating()).chain(&terminating) {
+            self.change(plan.node.id, victim, Presence::Bound, -1);
+        }
     }
 
-    fn remove_nomination(&mut self, pod: &Arc<PodInfo>) {
-        if let Some(node) = pod.pending.nominated {
+    pub(super) fn remove_nomination(&mut self, pod: &Arc<PodInfo>) {
+        if let Some(node) = pod.pending.nominated.filter(|node| self.cluster.is_nominated(pod, *node)) {
             self.change(node, pod, Presence::Nominated, -1);
         }
     }
@@ -132,8 +144,17 @@ impl<'a> Planner<'a> {
     /// Finds a node or victims for the pod. It records the pod's volumes in `taken`, but does not assume the pod.
     pub(super) fn attempt(&mut self, pod: &Arc<PodInfo>, in_gang: bool) -> Attempt {
         let (class, explained) = (self.class(pod), self.explained == Some(pod.id));
+        if let Some(message) = obstacle::find(pod) {
+            if explained {
+                self.explanation = Some(Explanation { message: message.clone(), ..Explanation::default() });
+            }
+            return Attempt::Refused { message: message.into(), keeps_nomination: false };
+        }
+        if !in_gang && !pod.claims.is_empty() {
+            self.taken.begin_command();
+        }
         let shared = self.batch.is_some() && pod.claims.is_empty() && pod.pending.nominated.is_none() && !explained;
-        let key = (class.id, self.cluster.position());
+        let key = (class.id, self.cluster.position(), pod.group.as_ref().filter(|_| in_gang).cloned());
         if shared && let Some(refused) = self.refused.get(&key) {
             return refused.clone();
         }
@@ -141,7 +162,8 @@ impl<'a> Planner<'a> {
         self.remove_nomination(pod);
         let attempt = self.pre_filter_and_search(pod, &class, in_gang);
         self.roll_back(savepoint);
-        if shared && matches!(attempt, Attempt::Refused { .. }) {
+        let postponed = self.has_preempted && matches!(attempt, Attempt::Preempts { .. });
+        if shared && (postponed || matches!(attempt, Attempt::Refused { .. })) {
             self.refused.insert(key, attempt.clone());
         }
         if explained {
@@ -212,10 +234,13 @@ impl<'a> Planner<'a> {
             }
             Err(_) if matches_assumed_pods(cycle) => Attempt::Later,
             Err(diagnosis) => {
-                let attempt = post_filter(cycle, pod, diagnosis, &mut self.budgets, in_gang);
-                if let (Attempt::Preempts { plan, .. }, Some(volumes), true) = (&attempt, volumes, in_gang) {
+                let any_plan = self.has_preempted && self.explained != Some(pod.id);
+                let scope = Scope { gang: pod.group.as_ref().filter(|_| in_gang), any_plan };
+                let mut attempt = post_filter(cycle, pod, diagnosis, &mut self.budgets, scope);
+                if in_gang && let Attempt::Preempts { plan, volumes: binding, .. } = &mut attempt {
                     // The gang's other pods must not count on the same volumes.
-                    volumes.binding.bind(&plan.node.object, self.context.now, &mut self.taken);
+                    *binding = volumes
+                        .map(|volumes| volumes.binding.bind(&plan.node.object, self.context.now, &mut self.taken));
                 }
                 attempt
             }
@@ -228,7 +253,7 @@ fn post_filter(
     pod: &PodInfo,
     diagnosis: Diagnosis,
     budgets: &mut Budgets<'_>,
-    in_gang: bool,
+    scope: Scope<'_>,
 ) -> Attempt {
     let message = diagnosis.refusals.message(cycle.class);
     let refused = |outcome: &str, keeps_nomination| Attempt::Refused {
@@ -243,12 +268,12 @@ fn post_filter(
     }
     let nominated = pod.pending.nominated.and_then(|id| cycle.cluster.node(id));
     // A gang needs a plan for each of its pods, to know whether it will still fit.
-    if !in_gang && nominated.is_some_and(|node| preemption::waits_for_victims(cycle, node)) {
+    if scope.gang.is_none() && nominated.is_some_and(|node| preemption::waits_for_victims(cycle, node)) {
         return refused(preemption::WAITING, true);
     }
     let in_progress = nominated.and_then(|node| preemption::plan_in_progress(cycle, node));
-    match in_progress.map_or_else(|| preemption::search(cycle, pod, diagnosis, budgets), Ok) {
-        Ok(plan) => Attempt::Preempts { plan, message },
+    match in_progress.map_or_else(|| preemption::search(cycle, pod, diagnosis, scope, budgets), Ok) {
+        Ok(plan) => Attempt::Preempts { plan, message, volumes: None },
         Err(refusals) => refused(&refusals.message(cycle.class), false),
     }
 }
@@ -265,7 +290,7 @@ fn describe(explanation: &mut Explanation, pod: &PodInfo, attempt: &Attempt) {
             explanation.nominated_node = Some(node.name().into());
             explanation.remedies.push("check that the provisioner of the claim's StorageClass is running".into());
         }
-        Attempt::Preempts { plan, message } => {
+        Attempt::Preempts { plan, message, .. } => {
             let keys = plan.victims.iter().map(|victim| &victim.object.key);
             explanation.victims = keys.map(|key| format!("{}/{}", key.namespace, key.name)).collect();
             explanation.victims.sort();

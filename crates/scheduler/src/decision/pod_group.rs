@@ -14,12 +14,14 @@ use std::sync::Arc;
 
 const TOO_LARGE: &str = "needs more writes than one atomic command can hold; lower its minCount";
 
-/// A PodGroup that is missing or has fewer bound pods than its `minCount`.
+/// A PodGroup that is missing, names several schedulers, or has fewer bound pods than its `minCount`.
 pub(super) struct Gang<'a> {
     key: &'a Key,
     object: Option<&'a Arc<Object>>,
     pending: Vec<&'a Arc<PodInfo>>,
     needed: usize,
+    /// Two different scheduler names of the pending pods.
+    mixed_schedulers: Option<(&'a str, &'a str)>,
 }
 
 /// The places that were found for a gang's pods.
@@ -36,6 +38,8 @@ enum GangFailure {
     /// The pods are nominated, and wait for what the text names.
     Waits(&'static str),
     Later,
+    /// The gang needs victims, but this decision has already preempted or has changed one of its pods.
+    AfterPreemption,
 }
 
 impl<'a> Gang<'a> {
@@ -46,26 +50,40 @@ impl<'a> Gang<'a> {
         queue: &'a Queue,
         planner: &Planner<'_>,
     ) -> Option<Self> {
-        let needed = match object {
+        let mut names = queue.members(key).map(|pod| &*pod.template.scheduler_name);
+        let mixed_schedulers = names.next().and_then(|first| Some((first, names.find(|name| *name != first)?)));
+        let needed = match object.filter(|_| mixed_schedulers.is_none()) {
             Some(object) => {
                 let bound = planner.cluster.summary.group_members.get(key).copied().unwrap_or(0);
                 usize::try_from(i64::from(min_count(&object.value())?) - bound).ok().filter(|needed| *needed > 0)?
             }
             None => usize::MAX,
         };
-        Some(Self { key, object, pending: queue.members(key).filter(|pod| planner.serves(pod)).collect(), needed })
+        Some(Self {
+            key,
+            object,
+            pending: queue.members(key).filter(|pod| planner.serves(pod)).collect(),
+            needed,
+            mixed_schedulers,
+        })
     }
 
     pub(super) fn schedule(&self, planner: &mut Planner<'_>, commands: &mut Commands<'_>) -> Progress {
         let (savepoint, taken, binds) = (planner.savepoint(), planner.taken.clone(), commands.binds);
-        let trial = self.place(planner);
+        let displaced = self.pending.iter().any(|pod| commands.written.contains(&pod.object.key));
+        let trial = if displaced { Err(GangFailure::AfterPreemption) } else { self.place(planner) };
         planner.roll_back(savepoint);
-        let result = trial.and_then(|trial| {
-            if trial.placements.iter().any(|placement| !placement.victims.is_empty()) {
-                let waits = GangFailure::Waits("waits for preempted pods to terminate");
-                self.nominate(Trial { volume_writes: Vec::new(), ..trial }, waits, planner, commands)
-            } else if trial.waits_for_volumes {
+        let result = trial.and_then(|mut trial| {
+            if trial.waits_for_volumes {
+                // Only the new volumes show on which nodes the pods can run, so no pod is preempted yet.
+                trial.placements.iter_mut().for_each(|placement| placement.victims.clear());
+                planner.budgets.used.clear();
                 self.nominate(trial, GangFailure::Waits("waits for volumes to be provisioned"), planner, commands)
+            } else if trial.placements.iter().any(|placement| !placement.victims.is_empty()) {
+                let waits = GangFailure::Waits("waits for preempted pods to terminate");
+                self.nominate(Trial { volume_writes: Vec::new(), ..trial }, waits, planner, commands)?;
+                (planner.taken, planner.has_preempted) = (taken.clone(), true);
+                Ok(Progress::Uncounted)
             } else {
                 self.bind(trial, planner, commands)
             }
@@ -80,34 +98,34 @@ impl<'a> Gang<'a> {
     fn place(&self, planner: &mut Planner<'_>) -> Result<Trial, GangFailure> {
         let (needed, pending) = (self.needed, self.pending.len());
         self.object.ok_or_else(|| GangFailure::Unschedulable("does not exist".into()))?;
+        if let Some((first, second)) = self.mixed_schedulers {
+            return Err(GangFailure::Unschedulable(format!("has pods for the schedulers {first:?} and {second:?}")));
+        }
         let too_few = |reason| {
             GangFailure::Unschedulable(format!("needs {needed} more pod(s) to reach its minCount, but {reason}"))
         };
         let mut spare = pending.checked_sub(needed).ok_or_else(|| too_few(format!("has only {pending} waiting")))?;
         let mut trial = Trial::default();
+        planner.taken.begin_command();
+        // Otherwise the gang's own nominations could refuse the places that led to them.
+        self.pending.iter().for_each(|pod| planner.remove_nomination(pod));
         for pod in self.pending.iter().copied() {
             let found = match planner.attempt(pod, true) {
-                Attempt::Fits { node, volumes } => {
-                    trial.volume_writes.extend(volumes.writes);
-                    trial.waits_for_volumes |= !volumes.ready;
-                    Ok((node, Vec::new()))
-                }
-                Attempt::Preempts { plan, message } => {
-                    // Preempting the group's own pods would not bring it closer to its minCount.
-                    if plan.victims.iter().any(|victim| victim.group == pod.group && !victim.is_terminating()) {
-                        Err(message.into())
-                    } else {
-                        planner.assume_preempted(&plan);
-                        Ok((plan.node, plan.victims))
-                    }
+                Attempt::Fits { node, volumes } => Ok((node, Vec::new(), Some(volumes))),
+                Attempt::Preempts { .. } if planner.has_preempted => return Err(GangFailure::AfterPreemption),
+                Attempt::Preempts { plan, volumes, .. } => {
+                    planner.assume_preempted(pod, &plan);
+                    Ok((plan.node, plan.victims, volumes))
                 }
                 Attempt::Refused { message, .. } => Err(message),
-                // An earlier pod of the gang has asked a provisioner for the same claim.
-                Attempt::Later if trial.waits_for_volumes => break,
                 Attempt::Later => return Err(GangFailure::Later),
             };
             match found {
-                Ok((node, victims)) => {
+                Ok((node, victims, volumes)) => {
+                    if let Some(volumes) = volumes {
+                        trial.volume_writes.extend(volumes.writes);
+                        trial.waits_for_volumes |= !volumes.ready;
+                    }
                     // The pods share one command, so they may rely on each other for required affinity.
                     planner.assume(pod, node.id, Presence::Bound);
                     trial.placements.push(Placement { pod: pod.clone(), node, victims });
@@ -156,15 +174,18 @@ impl<'a> Gang<'a> {
         let writes =
             writes.map(|writes| [volume_writes, writes].concat()).filter(|writes| writes::fit_one_command(writes));
         let writes = writes.ok_or_else(|| GangFailure::Unschedulable(TOO_LARGE.into()))?;
-        commands.decision.push(writes, writes::note("group", Some(&self.key.name)));
+        commands.push_nominations(writes, writes::note("group", Some(&self.key.name)));
+        placements.iter().for_each(|Placement { pod, node, .. }| planner.assume(pod, node.id, Presence::Nominated));
         self.explain(&waits, planner);
-        Ok(Progress::EndsDecision)
+        Ok(Progress::Wrote)
     }
 
     fn refuse(&self, failure: &GangFailure, planner: &mut Planner<'_>, commands: &mut Commands<'_>) -> Progress {
         self.explain(failure, planner);
-        if matches!(failure, GangFailure::Later) {
-            return commands.postpone();
+        match failure {
+            GangFailure::Later => return commands.postpone(),
+            GangFailure::AfterPreemption => return Progress::Idle,
+            GangFailure::Unschedulable(_) | GangFailure::Waits(_) => {}
         }
         let (message, mut progress) = (self.message(failure), Progress::Idle);
         for pod in &self.pending {
@@ -189,6 +210,7 @@ impl<'a> Gang<'a> {
             GangFailure::Unschedulable(problem) => problem.as_str(),
             GangFailure::Waits(problem) => *problem,
             GangFailure::Later => "waits for an earlier pod in the queue to be bound",
+            GangFailure::AfterPreemption => "waits for the preemption of an earlier pod in the queue",
         };
         format!("pod group {:?} {problem}", self.key.name)
     }
@@ -203,12 +225,15 @@ impl<'a> Gang<'a> {
         let node = explanation.node.take();
         match failure {
             GangFailure::Waits(_) => explanation.nominate(node.as_deref()),
-            GangFailure::Later => {}
+            GangFailure::Later | GangFailure::AfterPreemption => {}
             GangFailure::Unschedulable(_) => {
                 let name = &self.key.name;
                 (explanation.nominated_node, explanation.victims) = (None, Vec::new());
                 explanation.remedies = vec![match self.object {
                     None => format!("create the PodGroup {name}"),
+                    Some(_) if self.mixed_schedulers.is_some() => {
+                        format!("give all pods of the group {name} the same schedulerName")
+                    }
                     Some(_) if self.pending.len() < self.needed => {
                         format!("create or ungate more pods of the group {name}")
                     }

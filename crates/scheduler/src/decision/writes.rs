@@ -1,8 +1,8 @@
 //! Builds the scheduler's writes: bindings, conditions, deletions of victims and Events. Each write is conditional on the
 //! revision that was read.
 use crate::cluster::node::NodeInfo;
-use crate::pod::PodInfo;
 use crate::pod::template::DEFAULT_SCHEDULER;
+use crate::pod::{PodInfo, obstacle};
 use crate::preemption::PREEMPTED;
 use crate::profile::configuration::Configuration;
 use api::command::{Change, Condition, Write};
@@ -14,6 +14,7 @@ use api::kinds::core::pod::conditions::{POD_SCHEDULED, mark_disrupted};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::scheduling::pod_group::POD_GROUP_SCHEDULED;
 use api::object::Object;
+use api::record::write_size;
 use api::unstructured::{number, set, unset};
 use serde_json::Value;
 use store::context::Context;
@@ -52,6 +53,13 @@ pub(super) fn unschedulable(context: Context<'_>, pod: &PodInfo, message: &str, 
     [blind_if_injected(write)].into_iter().chain(record(context, &value, event)).collect()
 }
 
+/// Reports a pod that has no space for a condition, unless the Event exists.
+pub(super) fn too_large_event(context: Context<'_>, pod: &PodInfo) -> Option<Write> {
+    let component = &pod.template.scheduler_name;
+    let event = KubernetesEvent { component, warning: true, reason: "FailedScheduling", message: obstacle::TOO_LARGE };
+    record(context, &reference("v1", "Pod", &pod.object), event).filter(|write| write.condition == Condition::Absent)
+}
+
 pub(super) fn clear_nomination(pod: &PodInfo) -> Option<Write> {
     replace(&pod.object, &with_nomination(pod, None))
 }
@@ -65,18 +73,19 @@ fn with_nomination(pod: &PodInfo, node: Option<&str>) -> Value {
     value
 }
 
-/// Deletes a victim with its grace period.
-pub(super) fn preempt(context: Context<'_>, victim: &Object, pod: &PodInfo, node: &NodeInfo) -> Vec<Write> {
+/// Deletes a victim with its grace period. Returns `None` if it would become too large.
+pub(super) fn preempt(context: Context<'_>, victim: &Object, pod: &PodInfo, node: &NodeInfo) -> Option<Vec<Write>> {
     let (mut value, component) = (victim.value(), &*pod.template.scheduler_name);
     let message = format!("{component}: preempting to accommodate a higher priority pod");
     mark_disrupted(&mut value, PREEMPTED, &message, context.now);
-    let marked = mark_deleted(victim, &mut value, context.now).then(|| replace(victim, &value)).flatten();
-    // A victim that is too large to be marked is removed at once, so that its size cannot protect it.
-    let remove =
-        || Write { key: victim.key.clone(), condition: Condition::Revision(victim.revision), change: Change::Delete };
+    let deletion = if mark_deleted(victim, &mut value, context.now) {
+        replace(victim, &value)?
+    } else {
+        Write { key: victim.key.clone(), condition: Condition::Revision(victim.revision), change: Change::Delete }
+    };
     let message = &format!("Preempted by pod {} on node {}", pod.object.uid, node.name());
     let event = KubernetesEvent { component, warning: false, reason: "Preempted", message };
-    [marked.unwrap_or_else(remove)].into_iter().chain(record(context, &value, event)).collect()
+    Some([deletion].into_iter().chain(record(context, &value, event)).collect())
 }
 
 /// Lowers `disruptionsAllowed`. Otherwise an eviction or the next preemption could use the same allowance before the
@@ -88,11 +97,11 @@ pub(super) fn charge_budget(budget: &Object, disruptions: i64) -> Option<Write> 
     replace(budget, &value)
 }
 
-/// Sets `PodGroupScheduled`, which is true if there is no `problem`. Returns `None` if nothing changes.
+/// Sets `PodGroupScheduled`, which becomes true for good if there is no `problem`. Returns `None` if nothing changes.
 pub(super) fn group_condition(context: Context<'_>, group: &Object, problem: Option<&str>) -> Option<Write> {
     let (status, reason) = if problem.is_some() { ("False", "Unschedulable") } else { ("True", "Scheduled") };
     let message = problem.unwrap_or("the group's pods are scheduled");
-    let old = group.value();
+    let old = Some(group.value()).filter(|old| !conditions::is_true(old, POD_GROUP_SCHEDULED))?;
     let mut value = old.clone();
     conditions::put(
         &mut value,
@@ -128,7 +137,7 @@ fn record(Context { view, now, .. }: Context<'_>, about: &Value, event: Kubernet
 }
 
 pub(super) fn fit_one_command(writes: &[Write]) -> bool {
-    let bytes = writes.iter().map(|write| if let Change::Put(body) = &write.change { body.text.len() } else { 0 });
+    let bytes = writes.iter().map(write_size);
     writes.len() <= api::limits::COMMAND_WRITES_MAX && bytes.sum::<usize>() <= crate::limits::COMMAND_BYTES_MAX
 }
 

@@ -28,6 +28,7 @@ pub(crate) enum Reason {
     PodAntiAffinity,
     ExistingAntiAffinity,
     NoVictims,
+    VictimsTooLarge,
     PreemptionNotHelpful,
 }
 
@@ -60,7 +61,7 @@ impl Reason {
             Self::VolumeZone => Plugin::VolumeZone,
             Self::MissingTopologyKey | Self::Skew => Plugin::PodTopologySpread,
             Self::PodAffinity | Self::PodAntiAffinity | Self::ExistingAntiAffinity => Plugin::InterPodAffinity,
-            Self::NoVictims | Self::PreemptionNotHelpful => Plugin::DefaultPreemption,
+            Self::NoVictims | Self::VictimsTooLarge | Self::PreemptionNotHelpful => Plugin::DefaultPreemption,
         }
     }
 
@@ -93,6 +94,7 @@ impl Reason {
             Self::PodAntiAffinity => "node(s) didn't match pod anti-affinity rules",
             Self::ExistingAntiAffinity => "node(s) didn't satisfy existing pods anti-affinity rules",
             Self::NoVictims => "No preemption victims found for incoming pod",
+            Self::VictimsTooLarge => "node(s) had victims that are too large for one atomic command",
             Self::PreemptionNotHelpful => "Preemption is not helpful for scheduling",
         };
         vec![message.into()]
@@ -119,6 +121,10 @@ impl Refusals {
     pub(crate) fn with_rest(mut self, reason: Reason, all: usize) -> Self {
         self.add(reason, all - self.0.values().sum::<usize>());
         self
+    }
+
+    pub(crate) fn any_by_topology(&self) -> bool {
+        self.0.keys().any(|reason| matches!(reason.plugin(), Plugin::PodTopologySpread | Plugin::InterPodAffinity))
     }
 
     pub(crate) fn resolvable(&self) -> usize {

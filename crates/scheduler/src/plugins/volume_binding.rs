@@ -3,6 +3,7 @@
 use super::reason::Reason;
 use crate::cluster::node::NodeRef;
 use crate::cluster::{Cluster, add_count};
+use crate::id::Id;
 use crate::pod::PodInfo;
 use crate::profile::{Plugin, Profile};
 use api::object::key::Key;
@@ -14,7 +15,8 @@ use store::view::View;
 
 /// The claims of one pod.
 pub(crate) struct Volumes<'a> {
-    view: &'a View,
+    pub(crate) view: &'a View,
+    pub(crate) claims: &'a [Key],
     pub(crate) binding: PodVolumes,
     /// The `ReadWriteOncePod` claims, with the number of pods that use them.
     exclusive: Vec<(&'a Key, i64)>,
@@ -29,8 +31,13 @@ impl<'a> Volumes<'a> {
         pod: &'a PodInfo,
         taken: &Taken,
     ) -> Result<Self, Blocked> {
-        let mut volumes =
-            Self { view, binding: PodVolumes::default(), exclusive: Vec::new(), drivers: BTreeMap::new() };
+        let mut volumes = Self {
+            view,
+            claims: &pod.claims,
+            binding: PodVolumes::default(),
+            exclusive: Vec::new(),
+            drivers: BTreeMap::new(),
+        };
         if profile.runs(Plugin::VolumeBinding) {
             volumes.binding = PodVolumes::prepare(view, &pod.object, &pod.object.value(), taken)?;
         }
@@ -48,6 +55,16 @@ impl<'a> Volumes<'a> {
         Ok(volumes)
     }
 
+    /// Identifies what the filter knows about these claims.
+    pub(crate) fn fingerprint(&self) -> Id {
+        Id::of([&self.binding.fingerprint(), format!("{:?}", (&self.exclusive, &self.drivers)).as_bytes()])
+    }
+
+    /// Whether the filter also reads CSINodes and the claims of other pods.
+    pub(crate) fn checks_limits(&self) -> bool {
+        !self.drivers.is_empty()
+    }
+
     /// `more_users` is the supposed change in the number of pods on this node that use each claim.
     pub(super) fn filter(
         &self,
@@ -58,7 +75,7 @@ impl<'a> Volumes<'a> {
         if self.exclusive.iter().any(|(claim, users)| users + more_users.get(claim).unwrap_or(&0) > 0) {
             return Err(Reason::ClaimInUse);
         }
-        if !self.drivers.is_empty() && self.exceeds_limit(node, more_users) {
+        if self.checks_limits() && self.exceeds_limit(node, more_users) {
             return Err(Reason::VolumeLimit);
         }
         match self.binding.check(&node.info.object) {

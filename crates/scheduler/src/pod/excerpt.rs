@@ -1,6 +1,7 @@
 //! Copies the scheduling fields out of a pod's canonical JSON without decoding it.
 //!
 //! A template is decoded from this copy alone, so it cannot depend on a field in which its pods differ.
+use super::resize::Allocation;
 use api::object::{Object, raw};
 use serde_json::Value;
 
@@ -31,6 +32,9 @@ impl<'a> Excerpt<'a> {
         excerpt.close(b'}');
         excerpt.metadata(pod);
         excerpt.close(b'}');
+        if let Some(resized) = Allocation::of(pod).and_then(|allocation| allocation.apply(pod, &excerpt.template)) {
+            excerpt.template = resized;
+        }
         excerpt
     }
 
@@ -40,6 +44,7 @@ impl<'a> Excerpt<'a> {
             | b"overhead"
             | b"preemptionPolicy"
             | b"priority"
+            | b"resourceClaims"
             | b"resources"
             | b"schedulerName"
             | b"tolerations"

@@ -1,6 +1,6 @@
 //! The scheduling fields that the pods of one workload share. They are decoded once for all those pods.
 use super::resources::Resources;
-use super::terms::{AffinityTerm, PodSelector, SpreadConstraint, affinity_terms};
+use super::terms::{AffinityTerm, PodSelector, RULES_READ_MAX, SpreadConstraint, affinity_terms};
 use crate::id::Id;
 use crate::limits::SCORED_REQUESTS;
 use api::kinds::core::pod::resources;
@@ -21,6 +21,7 @@ pub(crate) struct Template {
     pub(crate) scheduler_name: Arc<str>,
     pub(crate) priority: i64,
     pub(crate) may_preempt: bool,
+    pub(crate) has_resource_claims: bool,
     /// Includes the overhead and one unit of `pods`.
     pub(crate) requests: Resources,
     /// Like `requests`, with defaults for containers that request no CPU or no memory.
@@ -78,6 +79,7 @@ impl Template {
                 .into(),
             priority: spec["priority"].as_i64().unwrap_or(0),
             may_preempt: spec["preemptionPolicy"] != "Never",
+            has_resource_claims: !list(spec, "/resourceClaims").is_empty(),
             requests: with_overhead(resources::requests(spec), spec),
             scored_requests: with_overhead(scored, spec),
             incoming_requests,
@@ -89,7 +91,7 @@ impl Template {
             node_selector: spec["nodeSelector"].is_object().then(|| LabelSelector::of_map(&spec["nodeSelector"])),
             tolerations: list(spec, "/tolerations").to_vec(),
             terms: affinity_terms(pod),
-            spread: list(spec, "/topologySpreadConstraints").iter().map(spread).collect(),
+            spread: list(spec, "/topologySpreadConstraints").iter().take(RULES_READ_MAX).map(spread).collect(),
         }
     }
 }

@@ -12,6 +12,8 @@ use std::sync::Arc;
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
+/// The terms or constraints that are read from a pod. One more than the limit shows that the pod exceeds it.
+pub(super) const RULES_READ_MAX: usize = api::limits::POD_TOPOLOGY_RULES_MAX + 1;
 
 /// The Namespace objects by name.
 pub(crate) type Namespaces = BTreeMap<Arc<str>, Arc<Object>>;
@@ -110,8 +112,10 @@ pub(crate) fn affinity_terms(pod: &Value) -> Vec<AffinityTerm> {
         [("podAffinity", TermKind::RequiredAffinity, 1), ("podAntiAffinity", TermKind::RequiredAntiAffinity, -1)]
     {
         let affinity = &pod["spec"]["affinity"][field];
-        terms.extend(list(&affinity[REQUIRED], "").iter().map(|term| read(required, term)));
-        let preferred = list(&affinity[PREFERRED], "").iter();
+        terms.extend(
+            list(&affinity[REQUIRED], "").iter().take(RULES_READ_MAX - terms.len()).map(|term| read(required, term)),
+        );
+        let preferred = list(&affinity[PREFERRED], "").iter().take(RULES_READ_MAX - terms.len());
         terms.extend(preferred.map(|term| read(TermKind::Preferred(sign * weight(term)), &term["podAffinityTerm"])));
     }
     terms

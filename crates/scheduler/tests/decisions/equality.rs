@@ -2,6 +2,7 @@
 //!
 //! Nodes and pods have few distinct sizes and labels, so that ties and conflicts are common.
 use crate::cluster::*;
+use crate::volumes::{CLAIMS, VOLUMES, claim, put_class, volume};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -74,7 +75,7 @@ impl Choices {
 
     fn constrain(&mut self, pod: Value) -> Value {
         let kind = self.of(&["podAffinity", "podAntiAffinity"]);
-        match self.below(18) {
+        match self.below(20) {
             0..=2 => spec(pod, "affinity", required(kind, self.term())),
             3 | 4 => spec(pod, "affinity", preferred(kind, self.term())),
             5..=7 => {
@@ -95,6 +96,7 @@ impl Choices {
             12 => spec(pod, "initContainers", json!([{"restartPolicy": "Always", "ports": [{"hostPort": 80}]}])),
             13 => spec(pod, "preemptionPolicy", "Never"),
             14 | 15 => member(pod),
+            16 | 17 => spec(pod, "volumes", json!([{"persistentVolumeClaim": {"claimName": self.of(&["x", "y"])}}])),
             _ => pod,
         }
     }
@@ -132,9 +134,20 @@ impl Choices {
         }
     }
 
+    fn change_storage(&mut self, world: &mut TestCluster) {
+        let (name, mode) = (self.of(&["x", "y"]), self.of(&["ReadWriteOnce", "ReadWriteOncePod"]));
+        let drivers = json!({"drivers": [{"name": "d", "allocatable": {"count": self.below(2)}}]});
+        match self.below(5) {
+            0 => put_class(world, self.of(&["d", "kubernetes.io/no-provisioner"])),
+            1 => world.put("csinodes.storage.k8s.io", object("CSINode", "", &self.node_name(), drivers)),
+            2 => world.put(CLAIMS, claim(name, mode)),
+            _ => world.put(VOLUMES, spec(volume(name, mode), "nodeAffinity", Value::Null)),
+        }
+    }
+
     fn event(&mut self, world: &mut TestCluster, templates: &[Value]) {
         let node = self.node_name();
-        match self.below(22) {
+        match self.below(25) {
             0 | 1 => world.put("nodes", self.node(&node)),
             2 => world.delete("nodes", "", &node),
             3..=5 => self.change_pod(world),
@@ -144,6 +157,7 @@ impl Choices {
             9 => world.put(BUDGETS, budget(self.app(), self.below(2))),
             10 => world.put(GROUPS, gang(1 + self.below(3))),
             11 => world.put("configmaps", configuration(&format!("profiles: [{{{}}}]", self.of(&PROFILES)))),
+            12..=14 => self.change_storage(world),
             _ => self.add_pods(world, templates),
         }
     }
@@ -164,6 +178,9 @@ fn cluster(seed: u64) -> (TestCluster, Vec<Value>) {
         world.put("nodes", choices.node(&format!("n{number}")));
     }
     world.put(GROUPS, gang(2));
+    put_class(&mut world, choices.of(&["d", "kubernetes.io/no-provisioner"]));
+    world.put(CLAIMS, claim("x", "ReadWriteOnce"));
+    world.put(CLAIMS, claim("y", "ReadWriteOncePod"));
     (world, (0..3).map(|_| choices.template()).collect())
 }
 
@@ -181,6 +198,26 @@ proptest! {
             decision.commands.retain(|_| !choices.one_in(8));
             world.apply(decision);
         }
+    }
+
+    /// `TestCluster::settle` fails if the decisions never stop writing.
+    #[test]
+    fn gangs_that_preempt_reach_a_fixed_point(seed: u64) {
+        let ((mut world, templates), mut choices) = (cluster(seed), Choices(!seed));
+        for number in 0..2 * world.view().count("nodes", None) {
+            let low = running(&format!("low{number}"), choices.of(&["1", "2"]), -1, &format!("n{}", number / 2));
+            world.put("pods", app(low, choices.app()));
+        }
+        for group in ["g", "h"] {
+            world.put(GROUPS, with(gang(2 + choices.below(3)), &["metadata", "name"], group.into()));
+            let kinds = 1 + choices.below(3);
+            for number in 0..4 {
+                let pod = spec(templates[number % kinds].clone(), "schedulingGroup", json!({"podGroupName": group}));
+                world.put("pods", with(pod, &["metadata", "name"], format!("{group}{number}").into()));
+            }
+        }
+        world.settle();
+        world.finish_terminations();
     }
 
     #[test]

@@ -82,3 +82,17 @@ fn a_decision_with_many_classes_stops_without_overtaking_a_priority() {
     assert!(world.node_of("low").is_empty() && !world.node_of("same-as-first").is_empty());
     assert_eq!(world.decide().commands.len(), 2);
 }
+
+#[test]
+fn many_unschedulable_classes_look_only_at_changed_nodes() {
+    const CLASSES: usize = 50;
+    let mut world = TestCluster::new();
+    grow(&mut world, 500);
+    for number in 0..CLASSES {
+        schedule(&mut world, &spec(pod("", "1"), "nodeSelector", json!({"pool": number.to_string()})), 1);
+    }
+    schedule(&mut world, &pod("", "1"), 1);
+    assert!(schedule(&mut world, &pod("", "1"), 1) < 10);
+    grow(&mut world, 501);
+    assert_eq!(schedule(&mut world, &Value::Null, 0), CLASSES);
+}

@@ -3,6 +3,7 @@ mod cluster;
 mod equality;
 mod growth;
 mod kube_scheduler;
+mod limits;
 mod placement;
 mod pod_groups;
 mod preemption;

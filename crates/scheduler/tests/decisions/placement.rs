@@ -529,3 +529,43 @@ fn each_injected_bug_changes_the_decision() {
     let bugs = [Some(Bug::ForgetsAssumed), Some(Bug::SchedulesOnCordoned), Some(Bug::BindsBlindly), None];
     assert_eq!(bugs.map(decide), [(2, false), (2, false), (1, true), (1, false)]);
 }
+
+#[test]
+fn a_resized_pod_counts_with_what_its_node_may_give_it() {
+    let resized = |wanted, allocated: &str, reason: &str| {
+        let status = json!({"conditions": [{"type": "PodResizePending", "status": "True", "reason": reason}],
+            "containerStatuses": [{"name": "c", "resources": {"requests": {"cpu": allocated}}}]});
+        with(with(running("r", wanted, 0, "n"), &["status"], status), &["metadata", "generation"], json!(2))
+    };
+    for (before, after) in [
+        (resized("10000", "1", "Deferred"), resized("10000", "1", "Infeasible")),
+        (resized("1", "4", ""), resized("1", "1", "")),
+    ] {
+        let mut world = TestCluster::new();
+        world.put("nodes", node("n", "4"));
+        world.add("pods", [before, pod("a", "3"), pod("b", "1")]);
+        assert_eq!(world.node_of("a"), "");
+        world.wakes = 0;
+        world.put("pods", after);
+        assert_eq!(world.wakes, 1);
+        world.settle();
+        assert_eq!([world.node_of("a"), world.node_of("b")], ["n", ""]);
+    }
+}
+
+#[test]
+fn label_keys_select_pods_by_the_labels_of_the_new_pod() {
+    for (field, own, wanted) in [
+        ("matchLabelKeys", "a", "a"),
+        ("matchLabelKeys", "b", "b"),
+        ("mismatchLabelKeys", "a", "b"),
+        ("mismatchLabelKeys", "b", "a"),
+    ] {
+        let mut world = TestCluster::new();
+        world.add("nodes", ["a", "b"].map(|name| node(name, "4")));
+        world.add("pods", ["a", "b"].map(|name| app(running(name, "1", 0, name), name)));
+        let term = json!({"topologyKey": HOST, "labelSelector": {}, field: ["app"]});
+        world.add("pods", [spec(app(pod("p", "1"), own), "affinity", required("podAffinity", term))]);
+        assert_eq!(world.node_of("p"), wanted, "{field}");
+    }
+}

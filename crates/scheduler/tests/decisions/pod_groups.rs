@@ -86,3 +86,48 @@ fn a_gang_that_exceeds_one_command_is_refused() {
     }
     assert!(world.explain("a").message.ends_with("lower its minCount"));
 }
+
+#[test]
+fn a_spread_gang_keeps_its_nominations() {
+    let mut world = TestCluster::new();
+    world.add("nodes", [node("n1", "2"), node("n2", "2")]);
+    world.put(GROUPS, gang(4));
+    world.add("pods", [running("x", "2", 0, "n1"), running("y", "2", 0, "n2")].map(|pod| app(pod, "db")));
+    let even =
+        |name| spec(member(ranked(name, "1", 9)), "topologySpreadConstraints", [spread(HOST, "web", "DoNotSchedule")]);
+    world.add("pods", ["a", "b", "c", "d"].map(even));
+    world.finish_terminations();
+    assert_eq!(bound(&world), 3);
+}
+
+#[test]
+fn a_gang_preempts_other_pods_if_its_own_are_cheaper() {
+    let mut world = TestCluster::new();
+    world.put("nodes", node("n", "2"));
+    world.put(GROUPS, gang(2));
+    world.add("pods", [member(running("a", "1", 0, "n")), running("x", "1", 5, "n"), member(ranked("b", "1", 9))]);
+    assert_eq!(world.terminating(), ["x"]);
+}
+
+#[test]
+fn the_condition_is_false_while_no_pod_fits_and_then_stays_true() {
+    for group in [gang(1), spec(gang(0), "schedulingPolicy", json!({"basic": {}}))] {
+        let mut world = TestCluster::new();
+        world.put(GROUPS, group);
+        world.add("pods", [member(pod("a", "1"))]);
+        assert_eq!(status(&world), "False");
+        world.add("nodes", [node("n", "2")]);
+        world.delete("pods", "default", "a");
+        world.add("pods", [member(pod("b", "9"))]);
+        assert_eq!(status(&world), "True");
+    }
+}
+
+#[test]
+fn the_pods_of_a_group_must_name_one_scheduler() {
+    let mut world = TestCluster::new();
+    world.put("nodes", node("n", "2"));
+    world.put(GROUPS, gang(1));
+    world.add("pods", [pod("a", "1"), spec(pod("b", "1"), "schedulerName", "other")].map(member));
+    assert!(world.message("a").ends_with(r#"has pods for the schedulers "default-scheduler" and "other""#));
+}

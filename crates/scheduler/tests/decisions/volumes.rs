@@ -2,27 +2,31 @@
 use crate::cluster::*;
 use serde_json::{Value, json};
 
-const CLAIMS: &str = "persistentvolumeclaims";
-const VOLUMES: &str = "persistentvolumes";
+pub const CLAIMS: &str = "persistentvolumeclaims";
+pub const VOLUMES: &str = "persistentvolumes";
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 fn cluster(provisioner: &str) -> TestCluster {
     let mut world = TestCluster::new();
     world.add("nodes", [node("small", "4"), node("large", "64")]);
-    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "late"},
-        "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"});
-    world.put("storageclasses.storage.k8s.io", class);
+    put_class(&mut world, provisioner);
     world
 }
 
-fn claim(name: &str, mode: &str) -> Value {
+pub fn put_class(world: &mut TestCluster, provisioner: &str) {
+    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "late"},
+        "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"});
+    world.put("storageclasses.storage.k8s.io", class);
+}
+
+pub fn claim(name: &str, mode: &str) -> Value {
     let spec =
         json!({"storageClassName": "late", "accessModes": [mode], "resources": {"requests": {"storage": "1Gi"}}});
     with(object("PersistentVolumeClaim", "default", name, spec), &["status", "phase"], json!("Pending"))
 }
 
 /// Returns a volume on the node `small`.
-fn volume(name: &str, mode: &str) -> Value {
+pub fn volume(name: &str, mode: &str) -> Value {
     let term = json!({"matchExpressions": [{"key": HOST, "operator": "In", "values": ["small"]}]});
     let spec = json!({"storageClassName": "late", "accessModes": [mode], "capacity": {"storage": "1Gi"},
         "csi": {"driver": "d", "volumeHandle": name}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
@@ -106,4 +110,52 @@ fn a_gang_that_does_not_fit_takes_no_volume() {
     world.add(CLAIMS, ["x", "y", "z"].map(|name| claim(name, "ReadWriteOnce")));
     world.add("pods", [member(user("a", "x")), member(user("b", "y")), user("c", "z")]);
     assert_eq!(["a", "b", "c"].map(|name| world.node_of(name)), ["", "", "small"]);
+}
+
+#[test]
+fn a_gang_with_a_shared_claim_preempts_when_all_of_it_fits_and_the_volume_exists() {
+    let mut world = cluster("example.com/disks");
+    world.delete("nodes", "", "large");
+    world.put(GROUPS, gang(3));
+    world.put(CLAIMS, claim("x", "ReadWriteOnce"));
+    let strong = |pod| spec(member(pod), "priority", 9);
+    world.put("pods", running("low", "4", 0, "small"));
+    world.add("pods", [user("a", "x"), user("b", "x"), pod("c", "3")].map(strong));
+    assert!(world.message("a").contains("c does not fit"));
+    world.add("pods", [strong(pod("c", "2"))]);
+    assert!(world.message("a").ends_with("to be provisioned") && world.terminating().is_empty());
+    world.put(VOLUMES, volume("v", "ReadWriteOnce"));
+    world.add(
+        CLAIMS,
+        [with(spec(claim("x", "ReadWriteOnce"), "volumeName", "v"), &["status", "phase"], json!("Bound"))],
+    );
+    world.finish_terminations();
+    assert_eq!(["a", "b", "c"].map(|name| world.node_of(name)), ["small"; 3]);
+}
+
+#[test]
+fn each_command_of_a_basic_group_depends_on_the_shared_claim() {
+    let mut world = cluster(NO_PROVISIONER);
+    world.put(GROUPS, spec(gang(0), "schedulingPolicy", json!({"basic": {}})));
+    world.put(VOLUMES, volume("v", "ReadWriteOnce"));
+    world.put(CLAIMS, claim("x", "ReadWriteOnce"));
+    ["a", "b", "c"].iter().for_each(|name| world.put("pods", member(user(name, "x"))));
+    for binds in [1, 2] {
+        let decision = world.decide();
+        assert_eq!(decision.commands.len(), binds);
+        assert!(decision.commands.iter().all(|command| command.writes.iter().any(|write| &*write.key.name == "x")));
+        world.apply(decision);
+    }
+}
+
+#[test]
+fn an_unschedulable_pod_visits_no_node_until_its_volumes_change() {
+    let mut world = cluster(NO_PROVISIONER);
+    world.put(CLAIMS, claim("x", "ReadWriteOnce"));
+    world.add("pods", [user("a", "x")]);
+    let visits = world.cache.node_visits();
+    world.add(CLAIMS, [claim("unrelated", "ReadWriteOnce")]);
+    assert_eq!(world.cache.node_visits(), visits);
+    world.add(VOLUMES, [volume("v", "ReadWriteOnce")]);
+    assert_eq!(world.node_of("a"), "small");
 }
