@@ -60,13 +60,14 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
     for part in ["lib", "tmp", "etc", "proc", "sys", "dev"] {
         std::fs::create_dir_all(root.join(part))?;
     }
-    link_or_copy(binary, &root.join("rutter"))?;
+    let program = root.join("rutter");
+    std::fs::hard_link(std::fs::canonicalize(binary)?, &program).or_else(|_| copy_durably(binary, &program))?;
     let Some(loader) = interpreter(&std::fs::read(binary)?) else { return Ok(()) };
     // Ask the dynamic loader for the libraries, as `ldd` does.
     let listing = std::process::Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
     for path in libraries(&String::from_utf8_lossy(&listing.stdout)) {
         if let Some(name) = path.file_name() {
-            link_or_copy(&path, &root.join("lib").join(name))?;
+            copy_durably(&path, &root.join("lib").join(name))?;
         }
     }
     let target = root.join(loader.strip_prefix("/").unwrap_or(&loader));
@@ -74,15 +75,15 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
         std::fs::create_dir_all(parent)?;
     }
     if !target.exists() {
-        link_or_copy(&loader, &target)?;
+        copy_durably(&loader, &target)?;
     }
-    link_or_copy(&loader, &root.join("loader"))
+    copy_durably(&loader, &root.join("loader"))
 }
 
-/// Creates a hard link, or a copy across file systems.
-fn link_or_copy(from: &Path, to: &Path) -> std::io::Result<()> {
-    let from = std::fs::canonicalize(from)?;
-    std::fs::hard_link(&from, to).or_else(|_| std::fs::copy(&from, to).map(drop))
+/// Libraries are never hard links, because `chown -R` on the node's directory would then change the machine's own.
+fn copy_durably(from: &Path, to: &Path) -> std::io::Result<()> {
+    std::fs::copy(from, to)?;
+    std::fs::File::open(to)?.sync_all()
 }
 
 /// Paths in the loader's own listing: `libc.so.6 => /lib/libc.so.6 (0x…)`.
@@ -129,6 +130,16 @@ mod tests {
         let mut wild = elf[..200].to_vec();
         wild[32..64].fill(0xff);
         assert_eq!(interpreter(&wild), None);
+    }
+
+    #[test]
+    fn an_image_shares_no_library_with_the_machine() {
+        use std::os::unix::fs::MetadataExt as _;
+        let root = tempfile::tempdir().expect("a directory");
+        fill(root.path(), &std::env::current_exe().expect("ourselves")).expect("the files are copied");
+        for file in ["loader", "lib/libc.so.6"] {
+            assert_eq!(std::fs::metadata(root.path().join(file)).expect("it exists").nlink(), 1, "{file}");
+        }
     }
 
     #[test]
