@@ -166,6 +166,18 @@ fn a_full_table_drops_ingresses_of_the_largest_namespace() {
 }
 
 #[test]
+fn an_ingress_says_that_the_load_balancer_is_off() {
+    let mut cluster = Cluster::new(1);
+    create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
+    let mut parts = api::parts::initial();
+    parts["data"]["load-balancer"] = "off".into();
+    cluster.create("configmaps", parts);
+    cluster.settle();
+    let events = cluster.list("events", "default");
+    assert!(events.iter().any(|event| text(event, "/message").contains("load-balancer is off")), "{events:?}");
+}
+
+#[test]
 fn an_ingress_names_the_service_that_has_its_port() {
     let mut cluster = Cluster::new(1);
     let spec = json!({"type": "LoadBalancer", "ports": [{"port": 443, "protocol": "TCP"}]});

@@ -78,9 +78,12 @@ pub(super) fn addresses(view: &View) -> Vec<Value> {
 /// Returns the load balancer's reason why the proxy's Service has no address, such as a port that is taken.
 pub(super) fn missing_address(view: &View) -> Option<String> {
     let service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)?.value();
-    let failed = list(&service, "/status/conditions").iter().find(|condition| condition["status"] == "False")?;
+    let reason = match Part::LoadBalancer.choice(view.get_key(&parts::key())) {
+        Choice::Off => "load-balancer is off in the ConfigMap kube-system/parts; turn it on, or use the node ports",
+        _ => text(list(&service, "/status/conditions").iter().find(|one| one["status"] == "False")?, "/message"),
+    };
     let pending = list(&service, "/status/loadBalancer/ingress").is_empty();
-    pending.then(|| format!("Service {PROXY_NAMESPACE}/{PROXY_NAME} has no address: {}", text(failed, "/message")))
+    pending.then(|| format!("Service {PROXY_NAMESPACE}/{PROXY_NAME} has no address: {reason}"))
 }
 
 fn labels() -> Value {
