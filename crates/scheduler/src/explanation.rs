@@ -4,12 +4,13 @@ use crate::cluster::node::NodeRef;
 use crate::id::Id;
 use crate::plugins::cycle::{Cycle, Overlay};
 use crate::plugins::reason::{Reason, selected_requests};
-use crate::plugins::{add_nominated, node_resources};
+use crate::plugins::{self, add_nominated, node_resources};
 use crate::pod::resources::Resource;
 use crate::pod::{is_finished, node_name, scheduling_gates};
 use crate::profile::Plugin;
 use crate::schedule_one;
 use api::object::Object;
+use api::scheduling::{Taint, UNSCHEDULABLE};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ pub struct Explanation {
     pub victims: Vec<String>,
     /// The message of the condition `PodScheduled`, or why the pod is not in the queue. Empty if the pod is placed.
     pub message: String,
-    /// Alternative changes. Each removes the first obstacle on some nodes; a later filter may still refuse them.
+    /// Alternative changes. Each removes the obstacles that the plug-ins report for one node.
     pub remedies: Vec<String>,
     /// The chosen node, then the other feasible nodes by total score, then the refused nodes.
     pub nodes: Vec<NodeExplanation>,
@@ -81,7 +82,7 @@ impl Explanation {
             cluster.nodes_from(Id::default()).map(|node| NodeExplanation::new(node, Some(plugin), vec![reason.into()]));
         let remedy = match plugin {
             Plugin::NodeAffinity => "name only one node in each term of the pod's node affinity",
-            _ => "create the pod's PersistentVolumeClaims, or see their Events for why they are not bound",
+            _ => "create each claim that is missing or deleted; the Events of the others say why they are not bound",
         };
         Self::sorted(nodes.collect(), vec![remedy.into()])
     }
@@ -128,9 +129,19 @@ impl Explanation {
     }
 }
 
-/// Describes the change that one of `nodes` needs. For resources it is the node that lacks the least.
-fn remedy(cycle: Cycle<'_>, reason: Reason, nodes: &[NodeRef<'_>]) -> Option<String> {
-    let node = *nodes.iter().min_by_key(|node| (shortfall(cycle, reason, **node), node.info.name()))?;
+/// Describes the changes for the one of `nodes` that needs the fewest. `first` is the reason that they have in common.
+fn remedy(cycle: Cycle<'_>, first: Reason, nodes: &[NodeRef<'_>]) -> Option<String> {
+    let (node, reasons) = nodes
+        .iter()
+        .map(|node| (*node, plugins::obstacles(cycle, *node)))
+        .min_by_key(|(node, reasons)| (reasons.len(), shortfall(cycle, first, *node), node.info.name()))?;
+    // A node that the pod does not name also fails its node affinity.
+    let distinct = reasons.into_iter().filter(|reason| (first, *reason) != (Reason::NotNamed, Reason::NodeAffinity));
+    distinct.filter_map(|reason| change(cycle, reason, node)).reduce(|all, next| format!("{all}; and {next}"))
+}
+
+/// Describes the change that removes one obstacle.
+fn change(cycle: Cycle<'_>, reason: Reason, node: NodeRef<'_>) -> Option<String> {
     let name = node.info.name();
     Some(match reason {
         Reason::Insufficient { exceeds_node, .. } => {
@@ -140,7 +151,9 @@ fn remedy(cycle: Cycle<'_>, reason: Reason, nodes: &[NodeRef<'_>]) -> Option<Str
         }
         Reason::Cordoned => format!("uncordon {name}"),
         Reason::Taint => {
-            let taint = cycle.class.rules.blocking_taint(node.info)?;
+            // Uncordoning removes the cordon's taint.
+            let is_separate = |taint: &&Taint| !node.info.unschedulable || taint.key != UNSCHEDULABLE;
+            let taint = cycle.class.rules.blocking_taint(node.info).filter(is_separate)?;
             let equals = if taint.value.is_empty() { "" } else { "=" };
             format!(
                 "tolerate the taint {}{equals}{}:{}, or remove it from {name}",

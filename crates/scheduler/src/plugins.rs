@@ -17,6 +17,8 @@ use crate::profile::Plugin;
 use cycle::{Candidate, Cycle, Overlay};
 use reason::Reason;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
 
 /// Runs all filters. The pod must fit both with and without the nominated pods, which may never arrive.
 pub(crate) fn filter(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &Overlay) -> Result<(), Reason> {
@@ -29,6 +31,26 @@ pub(crate) fn filter(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &Overlay) -> 
     }
 }
 
+/// Returns the error of `filter`, followed by those of the later plug-ins.
+pub(crate) fn obstacles(cycle: Cycle<'_>, node: NodeRef<'_>) -> BTreeSet<Reason> {
+    let (class, unchanged) = (cycle.class, Overlay::default());
+    let overlay = add_nominated(cycle, node, &unchanged);
+    let results = [
+        filter(cycle, node, &unchanged),
+        node_resources::filter(class, node, &overlay),
+        node_resources::filter_requests(class, node, &overlay),
+        cycle.volumes.map_or(Ok(()), |volumes| volumes.filter(&class.profile, node, &overlay.claim_users)),
+        pod_topology_spread::filter(cycle, node.info, &overlay),
+        inter_pod_affinity::filter(cycle, node.info, &overlay),
+    ];
+    let mut reasons: BTreeSet<Reason> = results.into_iter().filter_map(Result::err).collect();
+    let Ok(()) = node_affinity::filter::<Infallible>(class, node.info, |reason| {
+        reasons.insert(reason);
+        Ok(())
+    });
+    reasons
+}
+
 pub(crate) fn add_nominated<'a>(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &'a Overlay) -> Cow<'a, Overlay> {
     let mut overlay = Cow::Borrowed(overlay);
     for pod in node.state.nominated_from(cycle.class.template.priority) {
@@ -39,7 +61,7 @@ pub(crate) fn add_nominated<'a>(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &'
 
 /// Runs the filters that use no counters.
 pub(crate) fn filter_by_node(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &Overlay) -> Result<(), Reason> {
-    node_affinity::filter(cycle.class, node.info)?;
+    node_affinity::filter(cycle.class, node.info, Err)?;
     node_resources::filter(cycle.class, node, overlay)?;
     cycle.volumes.map_or(Ok(()), |volumes| volumes.filter(&cycle.class.profile, node, &overlay.claim_users))
 }

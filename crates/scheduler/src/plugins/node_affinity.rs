@@ -9,21 +9,29 @@ use crate::profile::Plugin;
 use api::injected_bugs::{Bug, injected};
 use api::scheduling::{Taint, UNSCHEDULABLE, tolerated};
 
-pub(super) fn filter(class: &Class, node: &NodeInfo) -> Result<(), Reason> {
+/// Passes each reason against the node to `refuse`, and stops at its first error.
+pub(super) fn filter<E>(
+    class: &Class,
+    node: &NodeInfo,
+    mut refuse: impl FnMut(Reason) -> Result<(), E>,
+) -> Result<(), E> {
     let Class { profile, rules, .. } = class;
     if class.named_nodes.as_ref().is_some_and(|named| named.binary_search(&node.id).is_err()) {
-        Err(Reason::NotNamed)
-    } else if node.unschedulable && profile.runs(Plugin::NodeUnschedulable) && !tolerates_cordon(class) {
-        Err(Reason::Cordoned)
-    } else if profile.runs(Plugin::TaintToleration) && rules.blocking_taint(node).is_some() {
-        Err(Reason::Taint)
-    } else if profile.runs(Plugin::NodeAffinity) && !profile.added_affinity.allows(&node.object) {
-        Err(Reason::EnforcedAffinity)
-    } else if profile.runs(Plugin::NodeAffinity) && !rules.selects(node) {
-        Err(Reason::NodeAffinity)
-    } else {
-        Ok(())
+        refuse(Reason::NotNamed)?;
     }
+    if node.unschedulable && profile.runs(Plugin::NodeUnschedulable) && !tolerates_cordon(class) {
+        refuse(Reason::Cordoned)?;
+    }
+    if profile.runs(Plugin::TaintToleration) && rules.blocking_taint(node).is_some() {
+        refuse(Reason::Taint)?;
+    }
+    if profile.runs(Plugin::NodeAffinity) && !profile.added_affinity.allows(&node.object) {
+        refuse(Reason::EnforcedAffinity)?;
+    }
+    if profile.runs(Plugin::NodeAffinity) && !rules.selects(node) {
+        refuse(Reason::NodeAffinity)?;
+    }
+    Ok(())
 }
 
 fn tolerates_cordon(class: &Class) -> bool {

@@ -26,7 +26,7 @@ pub(super) fn filter(class: &Class, node: NodeRef<'_>, overlay: &Overlay) -> Res
     Ok(())
 }
 
-fn filter_requests(class: &Class, node: NodeRef<'_>, overlay: &Overlay) -> Result<(), Reason> {
+pub(super) fn filter_requests(class: &Class, node: NodeRef<'_>, overlay: &Overlay) -> Result<(), Reason> {
     let (mut fits, mut requests, mut exceeds_node) = (true, 0, false);
     for (bit, (resource, amount)) in (0..).zip(&class.requests) {
         if *amount > free(node, overlay, resource) {

@@ -389,6 +389,17 @@ fn an_explanation_repeats_the_decision_and_says_what_to_change() {
 }
 
 #[test]
+fn a_remedy_covers_all_obstacles_of_its_node() {
+    let mut world = TestCluster::new();
+    let cordon = json!([{"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}]);
+    world.put("nodes", spec(spec(node("n", "2"), "unschedulable", true), "taints", cordon));
+    world.put("pods", spec(pod("a", "3"), "nodeSelector", json!({"disk": "ssd"})));
+    let remedy = "uncordon n; and label n to match the pod's nodeSelector and node affinity; \
+        and lower the pod's requests or add a larger node: n lacks 1000m cpu";
+    assert_eq!(world.explain("a").remedies, [remedy]);
+}
+
+#[test]
 fn amounts_as_large_as_can_be_are_summed() {
     let mut world = TestCluster::new();
     world.put("nodes", with(node("n1", "4"), &["status", "allocatable", "memory"], json!("10Pi")));
