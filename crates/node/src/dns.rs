@@ -26,7 +26,7 @@ pub struct DnsInputs {
 
 /// Answers the DNS queries of pods.
 pub trait ClusterDns: Send + Sync {
-    /// Replaces all records. Idempotent. After an error the previous records stay in use, and the caller should retry.
+    /// Replaces all records. Idempotent. After an error either the previous or the new records are in use, and the caller should retry.
     /// Returns a warning if DNS works but is degraded, for example because another program uses port 53.
     /// Changes nothing while the node has no pod CIDR.
     fn apply<'a>(&'a self, inputs: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>>;

@@ -167,6 +167,21 @@ fn the_server_keeps_the_contract() {
 }
 
 #[test]
+fn new_records_resolve_although_they_cannot_be_saved() {
+    let Some(net) = TestNetwork::open(1) else { return };
+    let node = Node::new();
+    run(&net, async {
+        let server = Server { net: &net, node: &node, names: node.names() };
+        server.apply(&known("10.96.0.7", None)).await.expect("starts");
+        let file = node.0.path().join("dns").join(node::dns::server::CONFIG_FILE);
+        std::fs::remove_file(&file).and_then(|()| std::fs::create_dir(&file)).expect("a directory blocks the file");
+        let error = server.apply(&known("10.96.0.8", None)).await.expect_err("the file cannot be written");
+        assert!(error.contains("names still resolve"), "{error}");
+        assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.8"));
+    });
+}
+
+#[test]
 fn pods_and_the_machine_resolve_names_and_strangers_do_not() {
     let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();

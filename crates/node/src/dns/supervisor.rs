@@ -115,8 +115,17 @@ impl ServerProcess {
         }
         let file = self.dir.join(CONFIG_FILE);
         let written = std::fs::create_dir_all(&self.dir).and_then(|()| protocol::write_file(&file, &config));
-        written.map_err(|error| format!("{}: {error}", file.display()))?;
-        let taken = self.ensure_running(config, &mut last).await?;
+        // A running server gets the records through its socket, so a full disk does not hide new Services.
+        let running = self.ensure_running(config, &mut last).await;
+        if let Err(error) = written {
+            last.config = None;
+            let effect = if running.is_ok() { "names still resolve" } else { "the DNS server cannot start" };
+            return Err(format!(
+                "cannot save {}: {error}; {effect}; free space on that disk or repair it",
+                file.display()
+            ));
+        }
+        let taken = running?;
         let both: Vec<String> = taken.into_iter().chain(warning).collect();
         Ok((!both.is_empty()).then(|| both.join("; ")))
     }
