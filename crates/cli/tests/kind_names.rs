@@ -76,7 +76,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/streams.rs", "Node Pod Service", "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
-    ("cli/src/commands/up/members.rs", "Node", "`nodes` is the name of a directory"),
     ("control/src/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",
         "lists the resources that the signer depends on"),
     ("control/src/nodes/liveness.rs", "Node", "follows the changes of Nodes"),

@@ -7,6 +7,7 @@ use crate::client::ApiClient;
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
 use crate::{kubeconfig, operator};
 use api::parts::Part;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Timeout for a member or the nodes to become ready.
@@ -68,8 +69,10 @@ pub(crate) async fn start(
 /// Refuses to found a second cluster in a used directory, or to start fewer members than it has.
 fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
     let dir = layout.dir.display();
-    // These exist only if members have run here.
-    let used = ["kubeconfig", "nodes"].iter().any(|name| layout.dir.join(name).exists());
+    let entries = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    // Only a node that has run has files. Directories alone may be mount points for a new cluster.
+    let used = layout.dir.join("kubeconfig").exists()
+        || entries(layout.dir.join("nodes")).flat_map(entries).any(|path| path.is_file());
     match joined.last() {
         None if used => Err(Failure::new(
             format!("{dir} belongs to a cluster, but no member is left: its data is lost"),
@@ -158,7 +161,9 @@ mod tests {
     fn a_cluster_whose_members_are_all_lost_is_not_founded_again() {
         let dir = tempfile::tempdir().expect("a directory");
         let layout = layout(dir.path(), 1);
-        std::fs::create_dir_all(dir.path().join("nodes/n1")).expect("a directory");
+        std::fs::create_dir_all(dir.path().join("nodes/n1/storage")).expect("a directory");
+        assert!(check(&layout, &layout.joined()).is_ok(), "a disk may be mounted before the first start");
+        std::fs::write(dir.path().join("nodes/n1/agent.lock"), "").expect("writes");
         let refused = check(&layout, &layout.joined()).expect_err("its nodes are there").to_string();
         assert!(refused.contains("no member is left") && refused.contains("rutter purge"), "{refused}");
     }
