@@ -152,6 +152,22 @@ fn what_cannot_be_served_is_explained_and_the_rest_is_served() {
 }
 
 #[test]
+fn the_table_has_the_cluster_ips_that_lead_to_all_endpoints() {
+    for (ip, policy, expected) in [
+        ("10.96.0.77", "Cluster", json!("10.96.0.77:80")),
+        ("10.96.0.77", "Local", Value::Null),
+        ("None", "Cluster", Value::Null),
+    ] {
+        let mut cluster = Cluster::new(1);
+        let spec = json!({"clusterIP": ip, "internalTrafficPolicy": policy, "ports": [{"port": 80, "targetPort": 81}]});
+        let metadata = json!({"namespace": "default", "name": "web"});
+        cluster.create("services", json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}));
+        create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
+        assert_eq!(json!(table(&cluster).backends["default/web:80"].cluster_address), expected);
+    }
+}
+
+#[test]
 fn a_full_table_drops_ingresses_of_the_largest_namespace() {
     let mut cluster = Cluster::new(1);
     cluster.create("namespaces", namespace("b"));

@@ -17,7 +17,7 @@ use node::runtime::BoxDuplex;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,6 +75,10 @@ async fn check(name: &'static str, port: u16) {
         real.check_only_safe_requests_are_repeated().await;
         real.check_slow_clients_do_not_delay_others().await;
         real.check_streams_survive_a_change(&config).await;
+        // The embedded proxy needs no cluster IP, because each attempt uses the newest endpoints.
+        if name != "builtin" {
+            real.check_retries_with_a_cluster_ip(config.clone()).await;
+        }
         real.check_graceful_stop().await;
     };
     rt::timeout(Duration::from_secs(60), protocols).await.expect("nothing hangs");
@@ -239,6 +243,43 @@ impl RealProxy {
             }
             assert_eq!(failed, expected, "a GET goes to the other endpoint, and a POST does not");
         }
+    }
+
+    async fn check_retries_with_a_cluster_ip(&self, mut config: ProxyConfig) {
+        let service = start_endpoint().await;
+        let dead = Vec::from_iter((1..=9).map(|host| SocketAddr::from(([127, 0, 0, host], 1))));
+        let live = [&self.endpoints[..], &[start_endpoint().await, start_endpoint().await]].concat();
+        config.backends.values_mut().for_each(|backend| backend.cluster_address = Some(service));
+        let cases = [
+            ("/one-dead", &dead[..1], service, &[service][..]),
+            ("/two-dead", &dead[..2], service, &[service]),
+            ("/nine-dead", &dead, service, &[service]),
+            ("/http2", &dead, service, &[service]),
+            ("/first-dead", &[dead[0], live[0]], dead[1], &live[..1]),
+            ("/last-dead", &[live[0], dead[0]], dead[1], &live[..1]),
+            ("/live", &live, service, &live),
+        ];
+        for (path, endpoints, service, _) in cases {
+            add_route(&mut config, "web.test", path, false, endpoints);
+            let backend = config.backends.get_mut(&format!("web.test{path}")).expect("the backend");
+            (backend.cluster_address, backend.http2) = (Some(service), path == "/http2");
+        }
+        apply(self, &config).await;
+        for (path, _, _, expected) in cases {
+            let (mut client, mut answered) = (self.http1(false).await, BTreeSet::new());
+            for turn in 0..4 * expected.len().pow(2) {
+                client.ready().await.expect("the connection stays open");
+                let request = request(path, &[("host", "web.test")], (turn % 4 < 2).then(|| body("sent")));
+                let response = client.send_request(request).await.expect("a response");
+                assert_eq!(response.status(), 200, "{path}");
+                answered.insert(response.headers()["endpoint"].to_str().expect("text").to_owned());
+                response.collect().await.expect("a body");
+            }
+            assert_eq!(answered, expected.iter().map(ToString::to_string).collect(), "{path}");
+        }
+        self.check_bodies_and_retries().await;
+        self.check_only_safe_requests_are_repeated().await;
+        self.check_streams_survive_a_change(&config).await;
     }
 
     /// Each client reads a part of an endless HTTP/2 response, and then stops reading.

@@ -36,7 +36,10 @@ pub async fn check(fixture: &impl ProxyFixture) {
 pub fn add_route(config: &mut ProxyConfig, host: &str, path: &str, exact: bool, endpoints: &[SocketAddr]) {
     let backend = format!("{host}{path}{}", if exact { "=" } else { "" });
     if !endpoints.is_empty() {
-        config.backends.insert(backend.clone(), BackendEndpoints { endpoints: endpoints.to_vec(), http2: false });
+        config.backends.insert(
+            backend.clone(),
+            BackendEndpoints { endpoints: endpoints.to_vec(), http2: false, cluster_address: None },
+        );
     }
     config.routes.entry(host.into()).or_default().push(PathRoute { path: path.into(), exact, backend });
 }

@@ -233,5 +233,7 @@ fn resolve_backend(view: &View, ingress: &ServedIngress<'_>, name: &str, port: &
         "" => text(found, "/name") == "grpc",
         protocol => matches!(protocol, "kubernetes.io/h2c" | "grpc"),
     };
-    Ok(ServiceBackend { service: ingress.qualify(name), port: text(found, "/name").to_owned(), http2 })
+    let address = format!("{}:{}", text(&service, "/spec/clusterIP"), found["port"]);
+    let cluster_address = address.parse().ok().filter(|_| text(&service, "/spec/internalTrafficPolicy") != "Local");
+    Ok(ServiceBackend { service: ingress.qualify(name), port: text(found, "/name").to_owned(), http2, cluster_address })
 }

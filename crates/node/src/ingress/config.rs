@@ -23,6 +23,8 @@ pub struct BackendEndpoints {
     pub endpoints: Vec<SocketAddr>,
     /// Whether the endpoints expect HTTP/2 without TLS.
     pub http2: bool,
+    /// The Service's cluster IP and port. A retry reaches the current pods there after all `endpoints` were replaced.
+    pub cluster_address: Option<SocketAddr>,
 }
 
 /// The addresses on which a proxy listens.

@@ -51,7 +51,8 @@ pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Resul
             stopped.await;
             rt::sleep(STOP_DELAY).await;
         };
-        let serving = select(Box::pin(sync::run(&api, &*proxy, &store)), Box::pin(delayed));
+        let cluster_ips = std::env::var_os(API_SERVERS_VARIABLE).is_none();
+        let serving = select(Box::pin(sync::run(&api, &*proxy, &store, cluster_ips)), Box::pin(delayed));
         if let Either::Right((reason, _)) = select(pin!(serving), proxy.exited()).await {
             return Err(reason);
         }

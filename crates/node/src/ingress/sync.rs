@@ -25,12 +25,14 @@ struct WatchedObjects {
 }
 
 /// Serves the saved configuration and then follows the cluster. It never returns, and retries whatever fails.
-pub async fn run(api: &dyn ClusterApi, proxy: &dyn IngressProxy, store: &dyn ConfigStore) {
+///
+/// `cluster_ips` says whether the node serves cluster IPs. If it does not, requests to them would leave the cluster.
+pub async fn run(api: &dyn ClusterApi, proxy: &dyn IngressProxy, store: &dyn ConfigStore, cluster_ips: bool) {
     let (objects, changes) = watch::channel(WatchedObjects::default());
     let table = format!("/api/v1/namespaces/{PROXY_NAMESPACE}/configmaps?fieldSelector=metadata.name%3D{PROXY_NAME}&");
     let slices = "/apis/discovery.k8s.io/v1/endpointslices?";
     futures::future::join3(
-        configure(api, proxy, store, changes),
+        configure(api, proxy, store, cluster_ips, changes),
         follow(api, &table, &|change| _ = objects.send_if_modified(|objects| objects.update_table(change))),
         follow(api, slices, &|change| _ = objects.send_if_modified(|objects| objects.update_endpoints(change))),
     )
@@ -41,6 +43,7 @@ async fn configure(
     api: &dyn ClusterApi,
     proxy: &dyn IngressProxy,
     store: &dyn ConfigStore,
+    cluster_ips: bool,
     mut objects: watch::Receiver<WatchedObjects>,
 ) {
     let mut saved = store.load().map(Arc::new);
@@ -58,7 +61,7 @@ async fn configure(
                 let tls = certificates.resolve(&table, desired.as_deref());
                 desired = Some(Arc::new(ProxyConfig {
                     routes: table.routes.clone(),
-                    backends: resolve_backends(&table, endpoints),
+                    backends: resolve_backends(&table, endpoints, cluster_ips),
                     ..tls
                 }));
             }
@@ -83,10 +86,16 @@ async fn configure(
     }
 }
 
-fn resolve_backends(table: &RouteTable, index: &EndpointIndex) -> BTreeMap<String, BackendEndpoints> {
+fn resolve_backends(
+    table: &RouteTable,
+    index: &EndpointIndex,
+    cluster_ips: bool,
+) -> BTreeMap<String, BackendEndpoints> {
     let backends = table.backends.iter().filter_map(|(name, backend)| {
         let endpoints = index.endpoints(&backend.service, &backend.port);
-        (!endpoints.is_empty()).then(|| (name.clone(), BackendEndpoints { endpoints, http2: backend.http2 }))
+        let cluster_address = backend.cluster_address.filter(|_| cluster_ips);
+        (!endpoints.is_empty())
+            .then(|| (name.clone(), BackendEndpoints { endpoints, http2: backend.http2, cluster_address }))
     });
     backends.collect()
 }

@@ -76,7 +76,8 @@ impl IngressPods {
                 .or_insert_with(|| IngressPod { proxy: SimulatedIngress::on(machine), process: None });
             if pod.process.is_none() {
                 let (api, proxy) = (ProxyApi { node, clients: clients.clone(), requests: 0.into() }, pod.proxy.clone());
-                let (program, task) = abortable(async move { node::ingress::sync::run(&api, &proxy, &proxy).await });
+                let (program, task) =
+                    abortable(async move { node::ingress::sync::run(&api, &proxy, &proxy, true).await });
                 world.spawn_on(node, "ingress", async { _ = program.await });
                 pod.process = Some((machine.clone(), container.id, task));
             }

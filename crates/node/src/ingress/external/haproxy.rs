@@ -5,6 +5,7 @@ use crate::ingress::limits::{
     ATTEMPTS_MAX, CONNECT_TIMEOUT, CONNECTIONS_MAX, HEAD_BYTES_MAX, IDLE_TIMEOUT, OLD_PROCESS_TIMEOUT, SILENCE_TIMEOUT,
 };
 use nix::sys::signal::Signal;
+use std::net::SocketAddr;
 
 pub const HAPROXY: ProxyProgram = ProxyProgram {
     name: "haproxy",
@@ -21,7 +22,10 @@ fn render(input: &RenderInput<'_>) -> (String, Vec<(String, String)>) {
     for (name, backend) in &input.backends {
         text += &format!("backend {name}\n  http-request disable-l7-retry unless METH_GET || METH_OPTIONS\n");
         let protocol = if backend.http2 { " proto h2" } else { "" };
-        text.extend(backend.endpoints.iter().map(|endpoint| format!("  server {endpoint} {endpoint}{protocol}\n")));
+        text.extend(backend.cluster_address.map(|service| retry_through(service, name, &backend.endpoints, protocol)));
+        for (number, endpoint) in backend.endpoints.iter().enumerate() {
+            text += &format!("  server e{number} {endpoint}{protocol}\n");
+        }
     }
     let routes = input.routes.iter().map(|(pattern, backend)| format!("{pattern} {backend}\n")).collect();
     // The first certificate is the default. Its filter keeps HAProxy from choosing it by the names that it contains.
@@ -29,6 +33,26 @@ fn render(input: &RenderInput<'_>) -> (String, Vec<(String, String)>) {
     certificates.extend(input.tls.iter().map(|(host, file)| format!("{file} {host}\n")));
     let version = input.version;
     (text, vec![(format!("{version}/routes"), routes), (format!("{version}/certificates"), certificates)])
+}
+
+/// Sends retries alternately to the cluster IP and to another endpoint. A `backup` server would need health checks.
+///
+/// `use-server` applies only to the first attempt. After that, `balance first` takes the first server that has not just
+/// failed. The address 0.0.0.0 stands for the destination that `set-dst` chose.
+fn retry_through(service: SocketAddr, backend: &str, endpoints: &[SocketAddr], protocol: &str) -> String {
+    let count = endpoints.len();
+    let (first, last) = (endpoints[0], endpoints[count - 1]);
+    format!(
+        "  http-request set-var(txn.turn) var(proc.{backend},0),add(1),mod({count}),set-var(proc.{backend})
+  http-request set-var(txn.other) var(txn.turn),bool,iif({first},{last})
+  http-request set-dst var(txn.other),field(1,:)
+  http-request set-dst-port var(txn.other),field(2,:)
+  use-server e%[var(txn.turn)] if TRUE
+  balance first
+  server service {service}{protocol}
+  server other 0.0.0.0{protocol}
+"
+    )
 }
 
 fn frontend(RenderInput { listen: ListenAddresses { http, https }, version, .. }: &RenderInput<'_>) -> String {

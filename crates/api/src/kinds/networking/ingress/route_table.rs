@@ -1,5 +1,6 @@
 //! The routing table that the Ingress controller writes and every ingress proxy serves. It names Services and Secrets,
-//! and contains no addresses or keys.
+//! and contains no endpoints or keys.
+use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -49,6 +50,9 @@ pub struct ServiceBackend {
     pub port: String,
     /// Whether the endpoints expect HTTP/2 without TLS, as gRPC servers do.
     pub http2: bool,
+    /// The Service's cluster IP and port, if they lead to all of its endpoints.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_address: Option<SocketAddr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
