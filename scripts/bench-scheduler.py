@@ -48,6 +48,8 @@ def goals(cases):
     if constrained:
         factor, name = min((cases[name]["binding"]["pods_per_second"] / cases[name]["upstream_threshold"], name) for name in constrained)
         yield f"affinity and spreading: binds at 30 times the threshold (lowest: {name})", factor, factor >= 30
+        factor, name = min((overall_rate(cases[name]) / cases[name]["upstream_threshold"], name) for name in constrained)
+        yield f"the same including creation, as the threshold does (lowest: {name})", factor, factor >= 30
     if "Nodes1000" in cases and "Nodes100000" in cases:
         growth = cases["Nodes100000"]["binding"]["cpu_us_per_pod"] / cases["Nodes1000"]["binding"]["cpu_us_per_pod"]
         yield "CPU a bind grows at most with the logarithm of the nodes: 1.67 times from 1,000 to 100,000", growth, growth <= 5 / 3
