@@ -18,7 +18,7 @@ print(all.requests, all.duration, latency:percentile(99), e.connect + e.read + e
 
 
 def on_cores(cores):
-    """wrk polls without a pause during a TLS handshake, which delays a proxy on the same core."""
+    """Returns the prefix of a command that runs only on these cores."""
     return ["taskset", "-c", ",".join(map(str, cores))]
 
 
@@ -141,6 +141,8 @@ wrk keeps {CONNECTIONS} connections busy with GETs of 100 bytes from NGINX pods.
 Changes come every {CHANGE_SECONDS * 1000:.0f} ms: endpoints, rule and certificate in turn (only endpoints for the Service), and every {ROLLOUT_EVERY}th also starts a rolling update.
 A proxy combines changes that arrive during a reload; the number of configurations that it loaded is in brackets.
 Memory is the highest sampled PSS of the proxy's container, which always includes `rutter ingress`. NGINX closes idle connections at each reload.
+After each reload of HAProxy or NGINX, wrk repeats all TLS handshakes, which are slow here (last row). So their rates during changes do not show what these proxies can serve.
+The pods have a `preStop` hook that sleeps for two seconds.
 
 | through | client | changes | failed | requests/s | p99, ms | memory, MiB |
 |---|---|---|---|---|---|---|""")
