@@ -538,7 +538,7 @@ impl SyncLoop {
         let status = match (&state.pod, &state.admission) {
             _ if state.removed => None,
             (Ok(pod), Some(Err(rejection))) => Some(status::rejected(pod, rejection, previous, now)),
-            (Ok(pod), _) if status::is_frozen(pod, &state.observed) => Some(pod.status.clone()),
+            (Ok(pod), _) if status::is_frozen(pod, &state.observed) => Some(status::frozen(pod)),
             (Ok(pod), _) => Some(status::generate(pod, &state.observed, previous, &host, now)),
             (Err(error), _) => Some(previous.cloned().unwrap_or_else(|| status::unreadable(error, &host, now))),
         };

@@ -100,10 +100,20 @@ pub fn generate(pod: &Pod, observed: &Observed, before: Option<&Value>, host: &H
     Value::Object(status)
 }
 
-/// Whether the pod has terminated and the runtime has nothing left of it. Its stored status then stays unchanged.
+/// Whether the pod has terminated and the runtime has nothing left of it. It then reports the [`frozen`] status.
 #[must_use]
 pub fn is_frozen(pod: &Pod, observed: &Observed) -> bool {
     terminal_phase(pod).is_some() && observed.sandbox.is_none() && observed.containers.is_empty()
+}
+
+/// The stored status without the pod's own addresses, which the node may give to another pod.
+#[must_use]
+pub fn frozen(pod: &Pod) -> Value {
+    let mut status = pod.status.clone();
+    if let Some(fields) = status.as_object_mut().filter(|_| !pod.spec.host_network) {
+        fields.retain(|name, _| name != "podIP" && name != "podIPs");
+    }
+    status
 }
 
 /// The reason and message if this node terminated the pod.

@@ -185,6 +185,9 @@ fn a_pod_that_has_ended_keeps_its_status_when_nothing_is_left_of_it() {
     assert!(!is_frozen(&pod, &Observed::default()), "it has not begun");
     pod.status = json!({"phase": "Failed", "reason": "NodePorts"});
     assert!(is_frozen(&pod, &Observed::default()) && !is_frozen(&pod, &up()));
+    let without_address = pod.status.clone();
+    (pod.status["podIP"], pod.status["podIPs"]) = (json!("10.244.0.3"), json!([{"ip": "10.244.0.3"}]));
+    assert_eq!(frozen(&pod), without_address, "the machine was replaced before it had released the address");
 }
 
 #[test]
