@@ -18,7 +18,7 @@ help:          ## list the targets
 # The tests need the feature. With it, this build and theirs share the compiled crates. The program never injects a bug.
 build:
 	@scripts/install build
-	@echo "building rutter (the first time takes about six minutes on two cores)"
+	@echo "building rutter (the first time takes several minutes on two cores)"
 	@cargo build --locked -p rutter-cli --features api/injected-bugs
 
 release:
