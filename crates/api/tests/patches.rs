@@ -141,6 +141,22 @@ fn merging(old: &Map<String, Value>, new: &Map<String, Value>) -> Value {
     Value::Object(patch)
 }
 
+/// Follows a JSON pointer in which, as in Kubernetes, the index -1 is the last item of a list.
+fn value_at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
+    path.split('/').skip(1).try_fold(document, |value, part| match (value, part.strip_prefix('-')) {
+        (Value::Array(items), Some(back)) => items.iter().nth_back(back.parse::<usize>().ok()?.checked_sub(1)?),
+        _ => value.pointer(&format!("/{part}")),
+    })
+}
+
+#[test]
+fn a_negative_index_names_the_added_item_afterwards() {
+    let patch = json!([{"op": "add", "path": "/a/-1", "value": 2}, {"op": "test", "path": "/a/-1", "value": 2}]);
+    let new = json::apply(&json!({"a": [1]}), &patch).expect("applies");
+    assert_eq!(new, json!({"a": [1, 2]}));
+    assert_eq!(value_at(&new, "/a/-1"), Some(&json!(2)));
+}
+
 proptest! {
     #[test]
     fn a_merge_patch_of_two_objects_makes_the_second_of_the_first(old in values(), new in values()) {
@@ -155,7 +171,7 @@ proptest! {
         for op in ["add", "replace", "remove", "test"] {
             let twice = json!([{"op": op, "path": path, "value": value}, {"op": "test", "path": path, "value": value}]);
             match (json::apply(&old, &twice), op) {
-                (Ok(new), "add" | "replace") => prop_assert!(path.ends_with('-') || new.pointer(&path) == Some(&value)),
+                (Ok(new), "add" | "replace") => prop_assert_eq!(value_at(&new, &path), Some(&value)),
                 (Ok(new), "test") => prop_assert_eq!(&new, &old),
                 (Ok(_), _) => {}
                 (Err(status), _) => prop_assert!(matches!(status.code, 400 | 422)),
