@@ -16,7 +16,7 @@ use node::network::routes::NoRoutes;
 use node::runtime::Runtime;
 use node::service_proxy::userspace::Userspace;
 use node::state_file::DiskStateFile;
-use node::volume::Directory;
+use node::volume::{Directory, Volumes as _};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::pin::pin;
@@ -98,6 +98,8 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
     for view in runtime.list(Some("labels-1")).await.expect("lists") {
         runtime.remove_sandbox(&view.id).await.expect("removes");
     }
+    let volumes = Directory::new(&fixture.dir().join("volumes"));
+    volumes.remove("labels-1").and_then(|()| volumes.release()).expect("unmounts");
     assert_eq!(shown, (true, true), "the first labels, and the changed ones");
 }
 
