@@ -11,6 +11,7 @@ pub use crate::object::uid::Uid;
 use crate::revision::{Millis, Revision};
 use bytes::Bytes;
 use serde_json::Value;
+use std::sync::Arc;
 
 /// An object as submitted: canonical JSON with a hole where the fold inserts `creationTimestamp`, `resourceVersion` and
 /// `uid`.
@@ -21,7 +22,7 @@ use serde_json::Value;
 pub struct Body {
     pub text: Bytes,
     pub hole: u32,
-    pub facet: Facet,
+    pub facet: Arc<Facet>,
 }
 
 /// An object at one revision. Its bytes are shared by every get, list and watcher.
@@ -35,7 +36,7 @@ pub struct Object {
     pub bytes: Bytes,
     /// The range of `bytes` that the fold inserted. The rest is the submitted body.
     pub hole: (u32, u32),
-    pub facet: Facet,
+    pub facet: Arc<Facet>,
     /// The object's part of the state hash: [`hash`] of key and bytes. Cached, so that replacing the object does not
     /// hash it again.
     pub hash: u128,
@@ -124,7 +125,7 @@ impl Body {
             return Err(BodyError::TooLarge(text.len()));
         }
         let hole = u32::try_from(hole).map_err(|_| BodyError::TooLarge(hole))?;
-        Ok(Self { text: text.into(), hole, facet })
+        Ok(Self { text: text.into(), hole, facet: facet.into() })
     }
 
     /// Fills the hole and returns the object at `revision`. Used by the fold, and for responses that omit part of an

@@ -2,7 +2,7 @@
 //! readable.
 //!
 //! A record is one version byte and an rkyv archive (0.8, little endian, unaligned) of `EntryV1`. Decoding validates
-//! the archive before use. The structs borrow from the commands, so encoding and decoding each copy a text once.
+//! the archive before use. The structs borrow from the commands, so encoding copies a text once.
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
 use crate::object::Body;
 use crate::object::facet::{Facet, Owner};
@@ -129,18 +129,18 @@ pub fn encode(entry: &Entry) -> Result<Bytes, RecordError> {
     bytes.map(Bytes::from).map_err(|error| RecordError::Damaged(error.to_string()))
 }
 
-/// Decodes an entry.
+/// Decodes an entry. The texts of its bodies share the memory of `bytes`.
 ///
 /// # Errors
 /// If the version is unknown or the archive fails rkyv's validation.
-pub fn decode(bytes: &[u8]) -> Result<Entry, RecordError> {
+pub fn decode(bytes: &Bytes) -> Result<Entry, RecordError> {
     let (version, archive) = bytes.split_first().ok_or(RecordError::Empty)?;
     if *version != VERSION {
         return Err(RecordError::Version(*version));
     }
     let damaged = |error: rancor::Error| RecordError::Damaged(error.to_string());
     let v1 = rkyv::access::<ArchivedEntryV1<'_>, rancor::Error>(archive).map_err(damaged)?;
-    let commands = v1.commands.iter().map(command).collect::<Result<_, _>>()?;
+    let commands = v1.commands.iter().map(|v1| command(v1, bytes)).collect::<Result<_, _>>()?;
     Ok(Entry { time: Millis(v1.time.into()), epoch: v1.epoch.into(), commands })
 }
 
@@ -256,7 +256,7 @@ fn facet(v1: &ArchivedFacetV1<'_>) -> Facet {
     }
 }
 
-fn command(v1: &ArchivedCommandV1<'_>) -> Result<Command, RecordError> {
+fn command(v1: &ArchivedCommandV1<'_>, record: &Bytes) -> Result<Command, RecordError> {
     Ok(Command {
         id: CommandId(v1.id.into()),
         actor: v1.actor.get().into(),
@@ -264,11 +264,11 @@ fn command(v1: &ArchivedCommandV1<'_>) -> Result<Command, RecordError> {
         cause: Revision(v1.cause.into()),
         read: Revision(v1.read.into()),
         note: v1.note.get().into(),
-        writes: v1.writes.iter().map(write).collect::<Result<_, _>>()?,
+        writes: v1.writes.iter().map(|v1| write(v1, record)).collect::<Result<_, _>>()?,
     })
 }
 
-fn write(v1: &ArchivedWriteV1<'_>) -> Result<Write, RecordError> {
+fn write(v1: &ArchivedWriteV1<'_>, record: &Bytes) -> Result<Write, RecordError> {
     let change = match &v1.change {
         ArchivedChangeV1::Put { text, hole, .. } if hole.to_native() as usize > text.len() => {
             return Err(RecordError::Damaged(format!(
@@ -277,7 +277,7 @@ fn write(v1: &ArchivedWriteV1<'_>) -> Result<Write, RecordError> {
             )));
         }
         ArchivedChangeV1::Put { text, hole, facet: facet_of } => {
-            Change::Put(Body { text: Bytes::copy_from_slice(text), hole: hole.into(), facet: facet(facet_of) })
+            Change::Put(Body { text: record.slice_ref(text), hole: hole.into(), facet: facet(facet_of).into() })
         }
         ArchivedChangeV1::Delete => Change::Delete,
     };
@@ -334,13 +334,13 @@ mod tests {
     #[test]
     fn damage_is_an_error_and_never_a_panic() {
         let bytes = encode(&entry()).expect("encodes");
-        assert_eq!(decode(&[]), Err(RecordError::Empty));
-        assert_eq!(decode(&[9]), Err(RecordError::Version(9)));
+        assert_eq!(decode(&Bytes::new()), Err(RecordError::Empty));
+        assert_eq!(decode(&vec![9].into()), Err(RecordError::Version(9)));
         for at in 0..bytes.len() {
             let mut bad = bytes.to_vec();
             bad[at] ^= 0x81;
-            let _ = decode(&bad);
-            let _ = decode(&bytes[..at]);
+            let _ = decode(&bad.into());
+            let _ = decode(&bytes.slice(..at));
         }
     }
 }

@@ -11,8 +11,8 @@ use crate::pod::{PodInfo, pod_id};
 use crate::profile::configuration::{CONFIG_MAP, Configuration};
 use api::command::{Change, Condition};
 use api::decision::Decision;
-use api::object::Object;
 use api::object::key::Key;
+use api::object::{Body, Object};
 use api::revision::Revision;
 use api::selector::LabelSelector;
 use queue::Queue;
@@ -25,8 +25,8 @@ use store::view::{ResourceSubset, View};
 pub struct Cache {
     seen: ResourceSubset,
     templates: Templates,
-    /// The texts of the pods that the last decision gave a node, by the revision that they replace.
-    expected: BTreeMap<Revision, Vec<u8>>,
+    /// The bodies of the pods that the last decision gave a node, by the revision that they replace.
+    expected: BTreeMap<Revision, Body>,
     pub(crate) pods: BTreeMap<Id, Arc<PodInfo>>,
     pub(crate) configuration: Configuration,
     pub(crate) cluster: Cluster,
@@ -98,7 +98,7 @@ impl Cache {
         let writes = decision.commands.iter().flat_map(|command| &command.writes);
         self.expected.extend(writes.filter_map(|write| match (write.condition, &write.change) {
             (Condition::Revision(revision), Change::Put(body)) if body.facet.field("spec.nodeName").is_some() => {
-                Some((revision, body.text.to_vec()))
+                Some((revision, body.clone()))
             }
             _ => None,
         }));
@@ -109,7 +109,7 @@ impl Cache {
         let read = |object: &Arc<Object>| {
             let pending = self.pods.get(&id).filter(|old| old.node.is_none());
             pending
-                .filter(|old| self.expected.get(&old.object.revision).is_some_and(|text| object.has_text(text)))
+                .filter(|old| self.expected.get(&old.object.revision).is_some_and(|body| object.has_text(&body.text)))
                 .and_then(|old| old.after_bind(object))
                 .or_else(|| PodInfo::read(object, &mut self.templates))
         };

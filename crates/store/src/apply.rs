@@ -8,6 +8,7 @@ use api::object::{Object, Uid};
 use api::record::{self, RecordError};
 use api::revision::Millis;
 use api::watch_event::{EventType, WatchEvent};
+use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ pub struct Applied {
 pub fn apply_entry(
     state: &mut State,
     index: u64,
-    record: Option<&[u8]>,
+    record: Option<&Bytes>,
 ) -> Result<(Vec<Command>, Applied), RecordError> {
     let Some(record) = record else {
         state.view.index = state.view.index.max(index);

@@ -78,7 +78,7 @@ pub(crate) fn object(parts: &mut Decoder<'_>) -> Result<Object, Malformed> {
     if hole.0 > hole.1 || hole.1 as usize > bytes.len() {
         return Err(Malformed);
     }
-    let facet = record::decode_facet(parts.part()?).map_err(|_| Malformed)?;
+    let facet = record::decode_facet(parts.part()?).map_err(|_| Malformed)?.into();
     Ok(Object { hash: api::object::hash(&key, &bytes), key, uid, created, revision, bytes, hole, facet })
 }
 

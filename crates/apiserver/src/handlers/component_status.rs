@@ -44,6 +44,6 @@ fn component(request: &ResourceRequest, name: &str) -> Arc<Object> {
         bytes: value.to_string().into(),
         hole: (0, 0),
         hash: 0,
-        facet: Facet::default(),
+        facet: Facet::default().into(),
     })
 }

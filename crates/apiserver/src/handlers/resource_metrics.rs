@@ -66,5 +66,5 @@ fn metrics(request: &ResourceRequest, of: &Object, TimedSample { time, sample }:
         value["usage"] = sample.total.quantities();
     }
     let (key, bytes) = (of.key.clone(), value.to_string().into());
-    Arc::new(Object { key, bytes, hole: (0, 0), hash: 0, facet: Facet::default(), ..*of })
+    Arc::new(Object { key, bytes, hole: (0, 0), hash: 0, facet: Facet::default().into(), ..*of })
 }

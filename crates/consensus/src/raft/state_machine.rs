@@ -209,7 +209,7 @@ impl StateMachine {
             }
             Payload::Normal(record) => Some(record.bytes),
         };
-        let (commands, applied) = apply_entry(&mut self.state, id.index, record.as_deref()).map_err(|error| {
+        let (commands, applied) = apply_entry(&mut self.state, id.index, record.as_ref()).map_err(|error| {
             let error = format!("entry {} of the log cannot be read: {error}", id.index);
             self.shared.mark_unhealthy(Health::Disk(error.clone()));
             io::Error::new(io::ErrorKind::InvalidData, error)

@@ -110,8 +110,8 @@ pub struct Frame {
 impl Frame {
     /// Returns the encoded commands, or `None` for a blank or membership entry.
     #[must_use]
-    pub fn record(&self) -> Option<&[u8]> {
-        (self.kind == Kind::Normal).then_some(&*self.payload)
+    pub fn record(&self) -> Option<&Bytes> {
+        (self.kind == Kind::Normal).then_some(&self.payload)
     }
 
     #[must_use]

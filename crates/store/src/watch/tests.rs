@@ -28,7 +28,7 @@ fn object(resource: &str, namespace: &str, name: &str, node: &str, revision: u64
         bytes: bytes::Bytes::new(),
         hole: (0, 0),
         hash: 0,
-        facet: Facet { fields, ..Facet::default() },
+        facet: Facet { fields, ..Facet::default() }.into(),
     })
 }
 

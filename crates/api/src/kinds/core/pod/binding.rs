@@ -5,6 +5,7 @@ use crate::limits::OBJECT_BYTES_MAX;
 use crate::object::edit::{self, Edit};
 use crate::object::{Object, raw};
 use crate::revision::Millis;
+use std::sync::Arc;
 
 const NODE_NAME: &str = "spec.nodeName";
 
@@ -13,15 +14,16 @@ const NODE_NAME: &str = "spec.nodeName";
 #[must_use]
 pub fn bind(pod: &Object, node: &Object, now: Millis) -> Option<Write> {
     let mut body = pod.body();
+    let facet = Arc::make_mut(&mut body.facet);
     let mut labels = Vec::new();
     for label in LABELS {
         if let (None, Some(value)) = (pod.facet.label(label), node.facet.label(label)) {
             labels.push((label, Edit::Text(value)));
-            insert_sorted(&mut body.facet.labels, label, value);
+            insert_sorted(&mut facet.labels, label, value);
         }
     }
-    body.facet.fields.retain(|(path, _)| !matches!(&**path, NODE_NAME | "status.nominatedNodeName"));
-    insert_sorted(&mut body.facet.fields, NODE_NAME, &node.key.name);
+    facet.fields.retain(|(path, _)| !matches!(&**path, NODE_NAME | "status.nominatedNodeName"));
+    insert_sorted(&mut facet.fields, NODE_NAME, &node.key.name);
     let conditions = |old: &[u8], out: &mut Vec<u8>| push_conditions(old, pod.facet.generation, now, out);
     let metadata = [("labels", Edit::Within(&labels))];
     let spec = [("nodeName", Edit::Text(&node.key.name))];
