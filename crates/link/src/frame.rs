@@ -1,12 +1,14 @@
-//! Splits a byte stream into frames: a length (u32, big endian), then the body. Lengths are limited, and memory grows
-//! only with the bytes actually received.
+//! Splits a byte stream into frames: a length (u32, big endian), then the body. Lengths are limited, and so is the
+//! memory for bytes that a peer has only announced.
 use bytes::{Buf, Bytes, BytesMut};
 use std::fmt;
 
 /// Bytes before the body of a frame.
 pub const HEAD_BYTES: usize = 4;
-/// The buffer grows by this much, regardless of the announced length.
-const RESERVE_BYTES: usize = 64 * 1024;
+/// The buffer's size until a longer frame begins.
+const RESERVE_BYTES: usize = 4 * 1024;
+/// Bytes that are reserved for the part of a frame that has not arrived.
+const RESERVE_BYTES_MAX: usize = 512 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FrameError {
@@ -51,10 +53,16 @@ pub struct FrameBuffer {
 impl FrameBuffer {
     /// Returns the buffer, with spare capacity for the next read.
     pub fn reserve(&mut self) -> &mut BytesMut {
-        if self.buffer.capacity() - self.buffer.len() < RESERVE_BYTES / 16 {
-            self.buffer.reserve(RESERVE_BYTES);
+        let missing = self.announced().map_or(0, |length| length.saturating_sub(self.buffer.len() - HEAD_BYTES));
+        if self.buffer.capacity() - self.buffer.len() < missing.clamp(1, RESERVE_BYTES_MAX) {
+            self.buffer.reserve(missing.clamp(RESERVE_BYTES, RESERVE_BYTES_MAX));
         }
         &mut self.buffer
+    }
+
+    /// Returns the length of the next body, if its header has arrived.
+    fn announced(&self) -> Option<usize> {
+        self.buffer.first_chunk().map(|head| u32::from_be_bytes(*head) as usize)
     }
 
     /// Returns the next frame's body, or `None` if it is incomplete.
@@ -62,8 +70,7 @@ impl FrameBuffer {
     /// # Errors
     /// If its length exceeds `max`.
     pub fn next(&mut self, max: usize) -> Result<Option<Bytes>, FrameError> {
-        let Some(head) = self.buffer.first_chunk::<HEAD_BYTES>() else { return Ok(None) };
-        let length = u32::from_be_bytes(*head) as usize;
+        let Some(length) = self.announced() else { return Ok(None) };
         if length > max {
             return Err(FrameError::TooLong { length, max });
         }
@@ -71,7 +78,9 @@ impl FrameBuffer {
             return Ok(None);
         }
         self.buffer.advance(HEAD_BYTES);
-        Ok(Some(self.buffer.split_to(length).freeze()))
+        let body = self.buffer.split_to(length);
+        // A follower caches many short entries, and each would keep its whole buffer in memory.
+        Ok(Some(if length < RESERVE_BYTES { Bytes::copy_from_slice(&body) } else { body.freeze() }))
     }
 
     /// Checks that the stream may end here.
@@ -118,13 +127,13 @@ mod tests {
             prop_assert_eq!(frames.end(), Ok(()));
         }
 
-        /// Arbitrary input causes no panic, and memory stays proportional to the input.
+        /// Arbitrary input causes no panic, and a large announced length reserves only limited memory.
         #[test]
         fn garbage_is_bounded(bytes in prop::collection::vec(any::<u8>(), 0..2_000)) {
             let mut frames = FrameBuffer::default();
             frames.reserve().extend_from_slice(&bytes);
             while let Ok(Some(_)) = frames.next(1_000) {}
-            prop_assert!(frames.reserve().capacity() <= 2 * (bytes.len() + RESERVE_BYTES));
+            prop_assert!(frames.reserve().capacity() <= 2 * bytes.len() + RESERVE_BYTES_MAX);
         }
 
         /// A stream that ends inside a frame is an error.
@@ -136,6 +145,24 @@ mod tests {
             frames.reserve().extend_from_slice(&bytes[..received]);
             prop_assert_eq!(frames.next(100), Ok(None));
             prop_assert_eq!(frames.end(), Err(FrameError::Truncated { have: received }));
+        }
+    }
+
+    #[test]
+    fn a_body_keeps_little_more_memory_than_it_needs() {
+        for length in [100, 5_000, 300_000, 1 << 20] {
+            let bytes = encode(&[vec![7; length]]);
+            let (mut frames, mut rest) = (FrameBuffer::default(), &bytes[..]);
+            while !rest.is_empty() {
+                let buffer = frames.reserve();
+                let fitting = rest.len().min(buffer.capacity() - buffer.len());
+                buffer.extend_from_slice(rest.split_off(..fitting).expect("in range"));
+            }
+            let body = frames.next(length).expect("allowed").expect("complete");
+            drop(frames);
+            let body = body.try_into_mut().expect("not shared");
+            assert_eq!(body, bytes[HEAD_BYTES..]);
+            assert!(body.capacity() <= 2 * length, "{} bytes for {length}", body.capacity());
         }
     }
 
