@@ -6,7 +6,7 @@ pub mod reconciler;
 pub mod timings;
 mod work_queue;
 
-use crate::limits::{DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, LEADING_POLL};
+use crate::limits::{CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, RESTART_PAUSE};
 use crate::stop::Stop;
 use api::command::{Command, CommandId, Outcome};
 use api::decision::ProposedCommand;
@@ -30,29 +30,38 @@ use work_queue::{ControllerKey, SubmitResult, WorkQueue};
 pub const MEMBER_ACTOR: &str = "system:rutter:control";
 
 /// Runs `reconcilers` whenever this member is the leader, until `stop`. The scheduler's decisions are timed.
+///
+/// The scheduler has its own task and queue, so pending pods and the controllers' keys do not wait for each other.
 pub async fn run(member: Member, reconcilers: Vec<Reconciler>, timings: SchedulerTimings, stop: Stop) {
+    let (scheduler, controllers): (Vec<_>, _) = reconcilers.into_iter().partition(Reconciler::is_scheduler);
+    let groups = [("controllers", controllers), ("scheduler", scheduler)];
+    let tasks = groups
+        .into_iter()
+        .filter(|(_, group)| !group.is_empty())
+        .map(|(name, group)| rt::spawn(name, run_group(name, member.clone(), group, timings.clone(), stop.clone())));
+    futures::future::join_all(tasks).await;
+}
+
+/// Runs reconcilers that share one queue. `name` is for log messages.
+async fn run_group(name: &str, member: Member, reconcilers: Vec<Reconciler>, timings: SchedulerTimings, stop: Stop) {
     let mut leadership = member.leadership();
     while !stop.stopping() {
         if let Some(term) = member.leading() {
-            tracing::info!(term, "this member is the leader; starting the controllers");
+            tracing::info!(term, "this member is the leader; starting the {name}");
             // After any exit, the next iteration starts again with all keys and a new scheduler cache.
             match stop
                 .unless(AssertUnwindSafe(run_term(&member, reconcilers.clone(), &timings, term)).catch_unwind())
                 .await
             {
                 Some(Err(panic)) => {
-                    tracing::error!(
-                        term,
-                        error = panic_message(&*panic),
-                        "the controller manager panicked; restarting it"
-                    )
+                    tracing::error!(term, error = panic_message(&*panic), "restarting the {name} after a panic")
                 }
                 Some(Ok(reason)) => {
-                    tracing::info!(term, reason, "stopped the controllers until this member leads again")
+                    tracing::info!(term, reason, "stopped the {name} until this member leads again")
                 }
-                None => tracing::info!(term, "stopped the controllers for shutdown"),
+                None => tracing::info!(term, "stopped the {name} for shutdown"),
             }
-            stop.unless(rt::sleep(LEADING_POLL)).await;
+            stop.unless(rt::sleep(RESTART_PAUSE)).await;
         } else {
             stop.unless(leadership.changed()).await;
         }
@@ -89,6 +98,7 @@ async fn run_term(
     // Reading a large cluster can take longer than an election timeout, so it must not occupy a thread that Raft needs.
     let prepared = rt::blocking("prepare controllers", move || prepare(reconcilers, &view)).await;
     let Ok((mut reconcilers, mut queue)) = prepared else { return "the member is stopping" };
+    let mut leadership = member.leadership();
     loop {
         if member.leading() != Some(term) {
             return "leadership was lost";
@@ -102,7 +112,8 @@ async fn run_term(
         // Let other tasks run, even if the queue is never empty.
         tokio::task::yield_now().await;
         let busy = queue.has_ready() && queue.in_flight() < DECISIONS_IN_FLIGHT_MAX;
-        let first = match wait(&mut watch, &mut completed, busy, pause(&queue, now)).await {
+        let pause = rt::timeout(pause(&queue, now), leadership.changed());
+        let first = match wait(&mut watch, &mut completed, busy, pause).await {
             LoopEvent::Events(Err(_)) => return "the watch fell behind the log",
             LoopEvent::Events(Ok(batch)) => {
                 enqueue_affected(member, &reconcilers, &mut queue, &batch);
@@ -176,7 +187,7 @@ fn decide_batch(
         let Some(reconciler) = reconcilers.get_mut(item.0) else { continue };
         let view = member.view();
         let name = reconciler.name();
-        let began = matches!(reconciler, Reconciler::Scheduler(_)).then(rt::now);
+        let began = reconciler.is_scheduler().then(rt::now);
         let decide = || reconciler.decide(Context::of(&view), &item.1);
         let Some(decision) = catch_panic(name, &item.1, decide) else {
             queue.finished(&item, None, SubmitResult::Panicked, now);
@@ -249,20 +260,20 @@ async fn submit_all(member: &Member, term: u64, origin: &Command, drafts: Vec<Pr
     result
 }
 
-/// Returns how long the loop may sleep: until the next timer or the next check of leadership.
+/// Returns how long the loop may sleep: until the next timer or the next look at the clock.
 fn pause(queue: &WorkQueue, now: Millis) -> Duration {
     let timer = queue.next_wake().map_or(u64::MAX, |at| at.0.saturating_sub(now.0));
-    LEADING_POLL.min(Duration::from_millis(timer))
+    CLOCK_POLL.min(Duration::from_millis(timer))
 }
 
 async fn wait(
     watch: &mut Watch,
     completed: &mut mpsc::UnboundedReceiver<Completion>,
     busy: bool,
-    pause: Duration,
+    pause: impl Future,
 ) -> LoopEvent {
     let mut events = std::pin::pin!(watch.next());
-    let mut pause = std::pin::pin!(rt::sleep(pause));
+    let mut pause = std::pin::pin!(pause);
     std::future::poll_fn(|context| {
         // Events come first. Otherwise a steady stream of completions makes the watch fall behind the events in memory.
         if let Poll::Ready(batch) = events.as_mut().poll(context) {
@@ -274,7 +285,7 @@ async fn wait(
         if busy {
             return Poll::Ready(LoopEvent::Timeout);
         }
-        pause.as_mut().poll(context).map(|()| LoopEvent::Timeout)
+        pause.as_mut().poll(context).map(|_| LoopEvent::Timeout)
     })
     .await
 }

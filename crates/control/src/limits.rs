@@ -5,8 +5,10 @@ use std::time::Duration;
 pub const AUDIT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long audit events are batched before a write.
 pub const AUDIT_BATCH_WAIT: Duration = Duration::from_millis(20);
-/// How often leader-only tasks check that this member still leads.
-pub const LEADING_POLL: Duration = Duration::from_millis(50);
+/// How often idle controllers read the wall clock, which may have jumped past a timer.
+pub const CLOCK_POLL: Duration = Duration::from_secs(1);
+/// The pause before a task that needs a leader starts again.
+pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 /// Decisions whose commands are in flight at once.
 pub const DECISIONS_IN_FLIGHT_MAX: usize = 256;
 /// Decisions in a row before the task yields.
@@ -72,3 +74,5 @@ pub const RELEASE_POLL: Duration = Duration::from_millis(20);
 pub const THROUGH_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Queued messages for a node are sent in one write until it has this many bytes.
 pub const NODE_WRITE_BYTES: usize = 16 * 1024;
+/// How long a leader that shuts down tries to transfer its leadership.
+pub const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);

@@ -5,7 +5,7 @@ use crate::checkpoints::Checkpoints;
 use crate::config::{Config, StartMode};
 use crate::directory::{Credentials, Directory, JoinCredentials, MemberIdentity};
 use crate::error::ControlError;
-use crate::limits::{HEALTH_POLL, KEPT_SEGMENTS_MIN, LEADING_POLL, SEGMENT_BYTES_MIN};
+use crate::limits::{HEALTH_POLL, KEPT_SEGMENTS_MIN, SEGMENT_BYTES_MIN, TRANSFER_TIMEOUT};
 use crate::operator::Operator;
 use crate::wait_for_release;
 use crate::wiring::{MemberParts, WiredMember, wire};
@@ -179,7 +179,7 @@ impl RunningMember {
         stop.stop();
         if member.leading().is_some() {
             // Spare the others an election timeout. A failure is harmless.
-            let _ = rt::timeout(LEADING_POLL * 10, member.transfer_leadership(None)).await;
+            let _ = rt::timeout(TRANSFER_TIMEOUT, member.transfer_leadership(None)).await;
         }
         self.server.stop().await;
         for task in tasks {

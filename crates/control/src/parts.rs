@@ -1,6 +1,6 @@
 //! Creates the ConfigMap `kube-system/parts`, and writes a member's `--disable` flag into it.
 use crate::controller_manager::MEMBER_ACTOR;
-use crate::limits::{LEADING_POLL, SETUP_RETRY_PAUSE};
+use crate::limits::{RESTART_PAUSE, SETUP_RETRY_PAUSE};
 use crate::submit::{self, Actor};
 use api::command::{Change, Condition, Outcome, Write};
 use api::parts::{self, Choice, Part};
@@ -10,7 +10,7 @@ use store::view::View;
 
 /// Turns the parts off. Retries until a majority has committed the change.
 pub(crate) async fn disable(member: &Member, parts: &[Part]) {
-    let mut pause = LEADING_POLL;
+    let mut pause = RESTART_PAUSE;
     while !parts.is_empty() {
         if let Ok(view) = member.linearizable().await
             && ensure(member, &view, parts).await

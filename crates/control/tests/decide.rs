@@ -26,7 +26,10 @@ fn key(name: &str) -> Key {
 
 async fn put(member: &Member, name: &str, data: Value) -> Revision {
     let condition = if member.view().get_key(&key(name)).is_some() { Condition::Exists } else { Condition::Absent };
-    let writes = vec![Write { key: key(name), condition, change: map(name, data) }];
+    submit(member, vec![Write { key: key(name), condition, change: map(name, data) }]).await
+}
+
+async fn submit(member: &Member, writes: Vec<Write>) -> Revision {
     let (actor, agent, note) = ("test".into(), "test".into(), "".into());
     let (cause, read) = (Revision(0), Revision(0));
     let command = Command { id: CommandId(rt::unique()), actor, agent, cause, read, note, writes };
@@ -157,4 +160,36 @@ async fn a_defect_in_one_decision_leaves_the_others_alone() {
     assert!(member.view().get_key(&key("copy-bad")).is_none());
     stop.stop();
     rt::timeout(Duration::from_secs(2), running).await.expect("ends in time").expect("no panic");
+}
+
+/// Creates a pod. Returns the revision at which the scheduler marks it as unschedulable.
+async fn schedule(member: &Member, name: &str) -> Revision {
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "ns", "name": name},
+        "spec": {"schedulerName": "default-scheduler", "containers": [{"name": "main"}]}});
+    let (key, change) = (Key::new("pods", "ns", name), Change::Put(api::kinds::body("pods", &pod).expect("a body")));
+    let created = submit(member, vec![Write { key: key.clone(), condition: Condition::Absent, change }]).await;
+    let marked = async {
+        loop {
+            match member.view().get_key(&key) {
+                Some(pod) if pod.revision > created => return pod.revision,
+                _ => rt::sleep(Duration::from_millis(2)).await,
+            }
+        }
+    };
+    rt::timeout(Duration::from_secs(30), marked).await.expect("the scheduler decides")
+}
+
+#[tokio::test]
+async fn the_scheduler_does_not_wait_for_the_keys_of_controllers() {
+    const BACKLOG: u64 = 2_000;
+    let (member, stop) = (Member::standalone(), Stop::default());
+    let reconcilers = vec![Reconciler::Controller(COPIER), Reconciler::Scheduler(Box::default())];
+    rt::spawn("decide", controller_manager::run(member.clone(), reconcilers, Default::default(), stop.clone()));
+    schedule(&member, "first").await;
+    let original =
+        |name: String| Write { key: key(&name), condition: Condition::Absent, change: map(&name, json!({})) };
+    let queued = submit(&member, (0..BACKLOG).map(|number| original(format!("of-{number}"))).collect()).await;
+    let copies_before = schedule(&member, "second").await.0 - queued.0;
+    assert!(copies_before < BACKLOG / 2, "the pod waited for {copies_before} other writes");
+    stop.stop();
 }

@@ -19,7 +19,7 @@ pub enum Reconciler {
 }
 
 impl Reconciler {
-    /// Returns all controllers and the scheduler with an empty cache, in the order in which a new leader starts them.
+    /// Returns all controllers and the scheduler with an empty cache.
     #[must_use]
     pub fn builtin() -> Vec<Self> {
         let controllers = controllers::all().iter().copied().map(Self::Controller);
@@ -42,6 +42,10 @@ impl Reconciler {
             Self::Controller(controller) => controller.decision(context, key),
             Self::Scheduler(cache) => quota::add_charges(context, key, scheduler::decide(context, cache)),
         }
+    }
+
+    pub(super) fn is_scheduler(&self) -> bool {
+        matches!(self, Self::Scheduler(_))
     }
 
     /// The value of `Command::actor` in the log.
