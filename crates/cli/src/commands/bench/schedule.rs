@@ -27,6 +27,9 @@ const HTTP2_CONNECTIONS: usize = 4;
 const IDLE_MILLIS: usize = 5_000;
 /// The time for followers to apply the last entry, whose CPU time must be counted.
 const FOLLOWER_LAG: Duration = Duration::from_millis(60);
+/// The length and the number of the CPU samples after a set-up.
+const BUSY_SAMPLE: Duration = Duration::from_millis(200);
+const BUSY_SAMPLES_MAX: usize = 100;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ScheduleBench {
@@ -132,9 +135,22 @@ impl Trial<'_> {
             placed += self.scaled(count);
         }
         settle(&mut self.connection).await?;
+        self.wait_for_controllers().await;
         // After one bind the scheduler has read the cluster, as in a cluster that is in use.
         create(&mut self.connection, &pods_path("warm-up"), &Shape::Light.pod(0)).await?;
         BoundPods::watch(&mut self.connection, "warm-up").await?.wait(1).await
+    }
+
+    /// Waits until the members use less than a quarter of a core. Controllers look at each new node without writing, and
+    /// that CPU time belongs to the set-up.
+    async fn wait_for_controllers(&self) {
+        for _ in 0..BUSY_SAMPLES_MAX {
+            let cpu = CpuMeter::start(&self.cluster.pids());
+            rt::sleep(BUSY_SAMPLE).await;
+            if cpu.used_us().is_none_or(|used| Duration::from_micros(used) < BUSY_SAMPLE / 4) {
+                return;
+            }
+        }
     }
 
     async fn release(&mut self, shape: Shape, pods: usize) -> Result<Value, Failure> {
