@@ -1,4 +1,5 @@
 //! The `rutter` binary: parses the command line, sets up logging and the runtime, and runs one command.
+mod allocator;
 mod client;
 mod commands;
 mod entry_text;
@@ -15,9 +16,6 @@ use crate::flags::cluster;
 use clap::{CommandFactory as _, Parser};
 use failure::{EXIT_USAGE, Failure, Output};
 use std::process::ExitCode;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// A Kubernetes-compatible cluster manager built on one replicated event log.
 #[derive(Debug, Parser)]
@@ -100,6 +98,10 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return report_usage_error(&error, &arguments),
     };
+    if matches!(cli.command, Command::Control(_)) {
+        // SAFETY: no other thread has started yet.
+        unsafe { allocator::delay_purges() };
+    }
     init_logging(matches!(cli.command, Command::Simulate(_)));
     raise_open_file_limit();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
