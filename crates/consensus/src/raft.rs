@@ -6,6 +6,7 @@ pub(crate) mod log_storage;
 pub(crate) mod network;
 pub(crate) mod runtime;
 pub(crate) mod state_machine;
+pub(crate) mod timers;
 pub(crate) mod types;
 mod vote;
 
@@ -175,6 +176,8 @@ impl RaftNode {
         let submitter = Submitter::start(info.id, shared.clone(), raft.clone(), peers.clone());
         let reader = ReadIndexClient::start(info.id, shared.clone(), raft.clone(), peers.clone());
         rt::spawn("leadership", track_leadership(info.id, shared.clone(), raft.clone(), peers.clone()));
+        let tick_pause = timers::TickPause::default();
+        rt::spawn("timers", timers::run(raft.clone(), tick_pause.clone()));
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
         rt::spawn("compare", divergence::run(info.id, shared.clone(), raft.clone(), peers.clone()));
         let retention = RetentionTask {
@@ -194,6 +197,7 @@ impl RaftNode {
             reader: reader.clone(),
             streams: Arc::default(),
             incoming: Arc::default(),
+            tick_pause,
         };
         Ok(Self { info, shared, raft, log, snapshots, peers, submitter, reader, server })
     }

@@ -52,6 +52,14 @@ fn every_scenario_file() {
     }
 }
 
+/// With openraft's tick always on and polling controllers, this cluster takes 2,600 steps a second instead of 1,500.
+#[test]
+fn a_quiet_cluster_takes_few_steps() {
+    let settings = ScenarioFile::read(include_str!("../../../simulation/scenarios/quiet.txt")).expect("a scenario");
+    let report = sweep(Options { seeds: 1, from_seed: 1, settings, ..Options::default() });
+    assert!(report.passed() && report.steps * 1_000 / report.virtual_millis < 2_000, "{report}");
+}
+
 #[test]
 fn every_seed_that_once_failed() {
     let kept = files("seeds");

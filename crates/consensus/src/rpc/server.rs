@@ -2,6 +2,7 @@
 use crate::limits::READ_ROUND_MAX;
 use crate::membership::{ChangeError, change};
 use crate::raft::state_machine::Raft;
+use crate::raft::timers::TickPause;
 use crate::raft::types::{Snapshot, Types, Vote};
 use crate::read_index::ReadIndexClient;
 use crate::rpc::append_order::AppendOrder;
@@ -28,6 +29,7 @@ pub(crate) struct RpcServer {
     pub(crate) reader: ReadIndexClient,
     pub(crate) streams: Arc<AppendOrder>,
     pub(crate) incoming: Arc<SnapshotReceiver>,
+    pub(crate) tick_pause: TickPause,
 }
 
 fn refused(error: impl Display) -> Response {
@@ -129,6 +131,7 @@ impl RpcServer {
         if ordered && !self.streams.wait(from, stream, sequence).await {
             return refused("an append before this one did not arrive");
         }
+        let arrived = rt::now();
         let mut appending = Box::pin(self.raft.append_entries(rpc));
         // The first poll passes the request to Raft. The next request may then follow, before this one is on disk.
         let first = appending.as_mut().now_or_never();
@@ -139,6 +142,9 @@ impl RpcServer {
             Some(appended) => appended,
             None => appending.await,
         };
+        if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
+            self.tick_pause.heard_leader(arrived);
+        }
         match appended {
             Ok(AppendEntriesResponse::Success) => Response::Appended,
             Ok(AppendEntriesResponse::PartialSuccess(last)) => Response::AppendedPart(last),
