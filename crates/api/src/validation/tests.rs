@@ -120,6 +120,41 @@ fn what_may_change_of_a_pod() {
 }
 
 #[test]
+fn a_gated_pod_may_only_narrow_its_choice_of_nodes() {
+    const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+    let gated = |mut spec: Value| {
+        spec["containers"] = json!([{"name": "c", "image": "i"}]);
+        spec["schedulingGates"] = json!([{"name": "g"}]);
+        let mut pod = pod(json!([]));
+        pod["spec"] = spec;
+        pod
+    };
+    let affinity = |terms: &[&[&str]]| {
+        let exists = |keys: &[&str]| Value::from_iter(keys.iter().map(|key| json!({"key": key, "operator": "Exists"})));
+        let terms = Value::from_iter(terms.iter().map(|keys| json!({"matchExpressions": exists(keys)})));
+        json!({"affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}})
+    };
+    let selector = |labels| json!({"nodeSelector": labels});
+    let apart = json!({"affinity": {"podAntiAffinity": {REQUIRED: [{"topologyKey": "zone"}]}}});
+    let terms = format!("spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms");
+    let first = format!("{terms}[0]");
+    for (old, new, refused) in [
+        (selector(json!({"a": "1"})), selector(json!({"a": "1", "b": "2"})), ""),
+        (selector(json!({"a": "1"})), selector(json!({"a": "2"})), "spec.nodeSelector"),
+        (selector(json!({"a": "1"})), json!({}), "spec.nodeSelector"),
+        (json!({}), affinity(&[&["a"], &["b"]]), ""),
+        (affinity(&[&["a"]]), affinity(&[&["a", "b"]]), ""),
+        (affinity(&[&["a"]]), affinity(&[&["b"]]), &first),
+        (affinity(&[&[]]), affinity(&[&["a"]]), &first),
+        (affinity(&[&["a"]]), affinity(&[&["a"], &["b"]]), &terms),
+        (affinity(&[&["a"]]), json!({}), &terms),
+        (apart, json!({}), "spec"),
+    ] {
+        assert_eq!(fields(changed("Pod", &gated(old), &gated(new.clone()))).concat(), refused, "{new}");
+    }
+}
+
+#[test]
 fn what_a_pod_may_say() {
     assert_eq!(fields(created("Pod", pod(json!([])))), ["spec.containers"]);
     assert_eq!(

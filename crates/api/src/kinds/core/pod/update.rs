@@ -1,6 +1,7 @@
 //! Validates pod updates. Most of the spec is immutable, because the node has already acted on it.
 use crate::kinds::core::pod::qos;
 use crate::kinds::core::pod::references::is_mirror;
+use crate::unstructured::unset;
 use crate::validation::checks::{items, text};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
@@ -13,6 +14,7 @@ const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.con
 /// Values that admission adds. A client that sends its original pod again may omit them.
 const ADMISSION_TOLERATIONS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 const ADMISSION_FIELDS: [&str; 3] = ["priority", "preemptionPolicy", "tolerations"];
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 pub(crate) fn validate(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old == new {
@@ -27,7 +29,11 @@ pub(crate) fn validate(old: &Value, new: &Value, errors: &mut FieldErrors) {
     validate_deadline(&old["activeDeadlineSeconds"], &new["activeDeadlineSeconds"], errors);
     validate_tolerations(old, new, errors);
     validate_scheduling_gates(old, new, errors);
-    let (before, after) = (with_mutable_fields_of(old, new), with_mutable_fields_of(new, new));
+    let (mut before, mut after) = (with_mutable_fields_of(old, new), with_mutable_fields_of(new, new));
+    if !items(old, "schedulingGates").is_empty() {
+        validate_narrowed_nodes(old, new, errors);
+        [&mut before, &mut after].into_iter().for_each(remove_choice_of_nodes);
+    }
     if before != after {
         errors.forbidden("spec", &format!("{MAY_CHANGE}\n{}", format_diff(&before, &after)));
     }
@@ -76,21 +82,48 @@ fn validate_scheduling_gates(old: &Value, new: &Value, errors: &mut FieldErrors)
     }
 }
 
+/// While a pod has scheduling gates, an update may narrow its choice of nodes, but never widen it (KEP-3838).
+fn validate_narrowed_nodes(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let selector = &new["nodeSelector"];
+    if old["nodeSelector"].as_object().into_iter().flatten().any(|(key, value)| selector[key] != *value) {
+        let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
+        errors.invalid("spec.nodeSelector", selector, detail);
+    }
+    let [before, after] =
+        [old, new].map(|spec| items(&spec["affinity"]["nodeAffinity"][REQUIRED], "nodeSelectorTerms"));
+    let path = format!("spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms");
+    if !before.is_empty() && before.len() != after.len() {
+        let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
+        return errors.invalid(path, &after.into(), detail);
+    }
+    for (index, terms) in before.iter().zip(after).enumerate() {
+        let lists = ["matchExpressions", "matchFields"].map(|list| (items(terms.0, list), items(terms.1, list)));
+        // An empty term matches no node, so any addition would widen it.
+        let was_empty = lists.iter().all(|(old, _)| old.is_empty());
+        if !lists.iter().all(|(old, new)| new.starts_with(old) && (!was_empty || new.is_empty())) {
+            errors.invalid(
+                format!("{path}[{index}]"),
+                terms.1,
+                "only additions are allowed (no mutations or deletions)",
+            );
+        }
+    }
+}
+
+fn remove_choice_of_nodes(spec: &mut Value) {
+    unset(spec, &["nodeSelector"]);
+    unset(spec, &["affinity", "nodeAffinity"]);
+    if spec["affinity"].as_object().is_some_and(serde_json::Map::is_empty) {
+        unset(spec, &["affinity"]);
+    }
+}
+
 /// Copies the mutable fields from `new`, so that any remaining difference is forbidden.
 fn with_mutable_fields_of(spec: &Value, new: &Value) -> Value {
     let mut munged = spec.clone();
     let Some(members) = munged.as_object_mut() else { return munged };
     for member in ["activeDeadlineSeconds", "schedulingGates"] {
         members.remove(member);
-    }
-    // Node selector and affinity may change while the pod has scheduling gates.
-    if !items(spec, "schedulingGates").is_empty() {
-        for member in ["nodeSelector", "affinity"] {
-            match new.get(member) {
-                Some(value) => members.insert(member.into(), value.clone()),
-                None => members.remove(member),
-            };
-        }
     }
     for member in ADMISSION_FIELDS {
         if new[member].is_null() || member == "tolerations" {
