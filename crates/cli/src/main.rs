@@ -24,7 +24,7 @@ struct Cli {
     #[command(subcommand)]
     command: Command,
     /// Format of results and errors.
-    #[arg(long, global = true, value_enum, default_value = "text")]
+    #[arg(short, long, global = true, value_enum, default_value = "text")]
     output: Output,
 }
 
@@ -135,8 +135,8 @@ fn report_usage_error(error: &clap::Error, arguments: &[String]) -> ExitCode {
         let _ = error.print();
         return ExitCode::SUCCESS;
     }
-    let json = arguments.iter().any(|text| text == "--output=json")
-        || arguments.windows(2).any(|pair| pair[0] == "--output" && pair[1] == "json");
+    let json = arguments.iter().any(|text| matches!(text.as_str(), "--output=json" | "-o=json" | "-ojson"))
+        || arguments.windows(2).any(|pair| matches!(pair[0].as_str(), "--output" | "-o") && pair[1] == "json");
     let output = if json { Output::Json } else { Output::Text };
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         if output == Output::Text {

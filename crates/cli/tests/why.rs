@@ -66,7 +66,9 @@ fn bound_and_waiting_pods_are_explained_to_those_who_may_know() {
     );
     assert_why(&cluster, "pod/foreign", 0, &["bound it through the API", "Its scheduler is custom"]);
     assert_why(&cluster, "pod/web -n kube-system", 1, &["not found", "kubectl get pods -n kube-system"]);
+    assert_why(&cluster, "pod web -o json", 0, &[r#""node":"large""#]);
     assert_why(&cluster, "node/large", 2, &["only pods"]);
+    assert_why(&cluster, "node large", 2, &["only pods"]);
 
     cluster.kubectl(&["create", "clusterrole", "nodes", "--verb=list", "--resource=nodes"]);
     let request = ["get", "--as=ann", "--raw=/rutter/v1/why/pods/default/web"];
@@ -98,5 +100,9 @@ fn a_pod_of_higher_priority_replaces_a_running_pod_and_both_are_explained() {
     eventually("the victim is deleted", || {
         (cluster.kubectl(&["get", "pods", "-o=name"]) == "pod/high\n").then_some(())
     });
-    assert_why(&cluster, "pod/low", 0, &["no longer exists", "Preempted by pod"]);
+    assert_why(&cluster, "pod/low", 0, &["no longer exists", "Preempted by pod high on node"]);
+    create(&cluster, &[pod("low", "1m", json!({"terminationGracePeriodSeconds": 1}))]);
+    await_field(&cluster, "low", ".status.phase", "Running");
+    cluster.kubectl(&["delete", "pod", "low"]);
+    assert_why(&cluster, "pod/low", 1, &["not found"]);
 }

@@ -93,7 +93,7 @@ impl<'a> Pass<'a> {
     /// Runs up to `pod`. If the decision does not reach the pod, the pod is tried after the decision's last pod.
     pub(crate) fn explain(mut self, pod: &'a Arc<PodInfo>) -> Explanation {
         if !self.planner.serves(pod) {
-            return Explanation::of_other_scheduler(&pod.template.scheduler_name);
+            return Explanation::of_other_scheduler(&pod.template.scheduler_name, self.configuration);
         }
         self.planner.explained = Some(pod.id);
         self.run();

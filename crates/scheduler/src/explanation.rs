@@ -8,6 +8,7 @@ use crate::plugins::{self, add_nominated, node_resources};
 use crate::pod::resources::Resource;
 use crate::pod::{is_finished, node_name, scheduling_gates};
 use crate::profile::Plugin;
+use crate::profile::configuration::Configuration;
 use crate::schedule_one;
 use api::object::Object;
 use api::scheduling::{Taint, UNSCHEDULABLE};
@@ -69,11 +70,14 @@ impl Explanation {
         Self { message: message.into(), ..explanation }
     }
 
-    pub(crate) fn of_other_scheduler(name: &str) -> Self {
-        let remedies = vec![
-            format!("run a scheduler named {name}"),
-            format!("add a profile named {name} to the ConfigMap kube-system/kube-scheduler"),
-        ];
+    pub(crate) fn of_other_scheduler(name: &str, configuration: &Configuration) -> Self {
+        const CONFIG_MAP: &str = "the ConfigMap kube-system/kube-scheduler";
+        // The error quotes the ConfigMap, which the user may not be allowed to read.
+        let profile = match configuration.error {
+            Some(_) => format!("correct {CONFIG_MAP}: it is invalid, so its profiles do not run; its Events say why"),
+            None => format!("add a profile named {name} to {CONFIG_MAP}"),
+        };
+        let remedies = vec![profile, format!("run a scheduler named {name}")];
         Self { message: format!("the pod waits for the scheduler {name:?}"), remedies, ..Self::default() }
     }
 
@@ -147,7 +151,11 @@ fn change(cycle: Cycle<'_>, reason: Reason, node: NodeRef<'_>) -> Option<String>
         Reason::Insufficient { exceeds_node, .. } => {
             let amounts: Vec<String> = shortfall(cycle, reason, node).into_iter().map(amount).collect();
             let action = if exceeds_node { "add a larger node" } else { "remove pods from the node" };
-            format!("lower the pod's requests or {action}: {name} lacks {}", amounts.join(" and "))
+            let reserved = match node.state.nominated_from(cycle.class.template.priority).count() {
+                0 => String::new(),
+                pods => format!(", because it also reserves space for {pods} nominated pod(s)"),
+            };
+            format!("lower the pod's requests or {action}: {name} lacks {}{reserved}", amounts.join(" and "))
         }
         Reason::Cordoned => format!("uncordon {name}"),
         Reason::Taint => {

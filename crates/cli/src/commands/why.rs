@@ -1,6 +1,6 @@
 //! `rutter why`: why a pod runs on its node, or what would have to change for it to run.
 use crate::client::ApiClient;
-use crate::failure::{Failure, Output};
+use crate::failure::{EXIT_USAGE, Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::{kubeconfig, output};
 use api::validation::names;
@@ -14,9 +14,9 @@ const NODES_SHOWN: usize = 5;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Why {
-    /// The pod, as pod/NAME or NAME.
-    #[arg(value_parser = pod_name)]
-    pod: String,
+    /// The pod, as `pod/NAME`, `pod NAME` or `NAME`.
+    #[arg(required = true, num_args = 1..=2, value_name = "POD")]
+    words: Vec<String>,
     /// The pod's namespace. Default: that of the kubeconfig's context.
     #[arg(short, long, value_parser = valid_name)]
     namespace: Option<String>,
@@ -34,9 +34,11 @@ fn valid_name(name: &str) -> Result<String, String> {
 }
 
 pub(crate) async fn run(why: &Why, output: Output) -> Result<(), Failure> {
+    let pod = pod_name(&why.words.join("/"))
+        .map_err(|error| Failure::new(error, "see `rutter help why`").with_code(EXIT_USAGE))?;
     let config = kubeconfig::read(&why.cluster.path()?)?;
     let namespace = why.namespace.as_ref().unwrap_or(&config.namespace);
-    let path = format!("/rutter/v1/why/pods/{namespace}/{}", why.pod);
+    let path = format!("/rutter/v1/why/pods/{namespace}/{pod}");
     let (status, body) = ApiClient::new(&config)?.connect().await?.call(Method::GET, &path, None).await?;
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     if let (200, Ok(report)) = (status, serde_json::from_slice(&body)) {

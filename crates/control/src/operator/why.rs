@@ -4,8 +4,8 @@ use crate::controller_manager::reconciler::SCHEDULER_ACTOR;
 use api::command::Command;
 use api::kinds::conditions;
 use api::kinds::core::pod::conditions::DISRUPTION_TARGET;
-use api::object::Object;
 use api::object::key::Key;
+use api::object::{Object, Uid};
 use api::revision::Revision;
 use api::status::Status;
 use api::unstructured::text;
@@ -136,11 +136,26 @@ fn rules_version(command: &Command) -> Option<u64> {
     built_in.then(|| note["rules"].as_u64().unwrap_or(0))
 }
 
-/// Describes the newest `Preempted` Event of a pod with this name.
+/// Describes the preemption of the last pod that had this name, as far as the Events tell.
 fn last_preemption(view: &View, pod: &Key) -> Option<String> {
-    let events = view.list("events", Some(&pod.namespace)).filter(|event| {
-        event.facet.field("reason") == Some("Preempted") && event.facet.field("involvedObject.name") == Some(&pod.name)
-    });
-    let event = events.max_by_key(|event| event.revision)?;
-    Some(format!("{} at {}.", text(&event.value(), "/message"), event.created.rfc3339()))
+    let events = || {
+        view.list("events", Some(&pod.namespace)).filter(|event| {
+            event.facet.field("involvedObject.kind") == Some("Pod")
+                && event.facet.field("involvedObject.name") == Some(&pod.name)
+        })
+    };
+    let uid = events().max_by_key(|event| event.revision)?.facet.field("involvedObject.uid");
+    let event = events()
+        .filter(|event| {
+            event.facet.field("reason") == Some("Preempted") && event.facet.field("involvedObject.uid") == uid
+        })
+        .max_by_key(|event| event.revision)?;
+    let mut message = text(&event.value(), "/message").to_owned();
+    // The message has only the preemptor's uid. The user may see the names of this namespace.
+    if let Some(uid) = message.split(' ').find_map(Uid::parse)
+        && let Some(preemptor) = view.list("pods", Some(&pod.namespace)).find(|pod| pod.uid == uid)
+    {
+        message = message.replace(&uid.to_string(), &preemptor.key.name);
+    }
+    Some(format!("{message} at {}.", event.created.rfc3339()))
 }

@@ -12,8 +12,6 @@ use api::object::Object;
 use api::object::key::Key;
 use std::sync::Arc;
 
-const TOO_LARGE: &str = "needs more writes than one atomic command can hold; lower its minCount";
-
 /// A PodGroup that is missing, names several schedulers, or has fewer bound pods than its `minCount`.
 pub(super) struct Gang<'a> {
     key: &'a Key,
@@ -32,9 +30,18 @@ struct Trial {
     waits_for_volumes: bool,
 }
 
+/// Why a gang cannot start.
+enum Obstacle {
+    NoGroup,
+    MixedSchedulers(String, String),
+    TooFewPods,
+    /// The first pod that the gang needs and that does not fit, with its message.
+    Refused(Arc<PodInfo>, Arc<str>),
+    TooLarge,
+}
+
 enum GangFailure {
-    /// The end of a sentence that starts with the group's name.
-    Unschedulable(String),
+    Unschedulable(Obstacle),
     /// The pods are nominated, and wait for what the text names.
     Waits(&'static str),
     Later,
@@ -97,14 +104,11 @@ impl<'a> Gang<'a> {
 
     fn place(&self, planner: &mut Planner<'_>) -> Result<Trial, GangFailure> {
         let (needed, pending) = (self.needed, self.pending.len());
-        self.object.ok_or_else(|| GangFailure::Unschedulable("does not exist".into()))?;
+        self.object.ok_or(GangFailure::Unschedulable(Obstacle::NoGroup))?;
         if let Some((first, second)) = self.mixed_schedulers {
-            return Err(GangFailure::Unschedulable(format!("has pods for the schedulers {first:?} and {second:?}")));
+            return Err(GangFailure::Unschedulable(Obstacle::MixedSchedulers(first.into(), second.into())));
         }
-        let too_few = |reason| {
-            GangFailure::Unschedulable(format!("needs {needed} more pod(s) to reach its minCount, but {reason}"))
-        };
-        let mut spare = pending.checked_sub(needed).ok_or_else(|| too_few(format!("has only {pending} waiting")))?;
+        let mut spare = pending.checked_sub(needed).ok_or(GangFailure::Unschedulable(Obstacle::TooFewPods))?;
         let mut trial = Trial::default();
         planner.taken.begin_command();
         // Otherwise the gang's own nominations could refuse the places that led to them.
@@ -131,7 +135,7 @@ impl<'a> Gang<'a> {
                     trial.placements.push(Placement { pod: pod.clone(), node, victims });
                 }
                 Err(_) if spare > 0 => spare -= 1,
-                Err(message) => return Err(too_few(format!("{} does not fit: {message}", pod.object.key.name))),
+                Err(message) => return Err(GangFailure::Unschedulable(Obstacle::Refused(pod.clone(), message))),
             }
             if trial.placements.len() == needed {
                 break;
@@ -150,7 +154,7 @@ impl<'a> Gang<'a> {
         let complete = trial.placements.iter().all(|Placement { pod, node, .. }| commands.bind(pod, node, &mut writes));
         writes.extend(self.condition(commands, None));
         if !complete || !writes::fit_one_command(&writes) {
-            return Err(GangFailure::Unschedulable(TOO_LARGE.into()));
+            return Err(GangFailure::Unschedulable(Obstacle::TooLarge));
         }
         trial.placements.iter().for_each(|Placement { pod, node, .. }| planner.assume(pod, node.id, Presence::Assumed));
         commands.decision.push(writes, writes::note("group", Some(&self.key.name)));
@@ -173,7 +177,7 @@ impl<'a> Gang<'a> {
         let writes = commands.nominations(&placements, &self.message(&waits), planner.cluster, &planner.budgets);
         let writes =
             writes.map(|writes| [volume_writes, writes].concat()).filter(|writes| writes::fit_one_command(writes));
-        let writes = writes.ok_or_else(|| GangFailure::Unschedulable(TOO_LARGE.into()))?;
+        let writes = writes.ok_or(GangFailure::Unschedulable(Obstacle::TooLarge))?;
         commands.push_nominations(writes, writes::note("group", Some(&self.key.name)));
         placements.iter().for_each(|Placement { pod, node, .. }| planner.assume(pod, node.id, Presence::Nominated));
         self.explain(&waits, planner);
@@ -207,12 +211,40 @@ impl<'a> Gang<'a> {
 
     fn message(&self, failure: &GangFailure) -> String {
         let problem = match failure {
-            GangFailure::Unschedulable(problem) => problem.as_str(),
+            GangFailure::Unschedulable(obstacle) => &self.problem(obstacle),
             GangFailure::Waits(problem) => *problem,
             GangFailure::Later => "waits for an earlier pod in the queue to be bound",
             GangFailure::AfterPreemption => "waits for the preemption of an earlier pod in the queue",
         };
         format!("pod group {:?} {problem}", self.key.name)
+    }
+
+    /// Returns the end of a sentence that starts with the group's name.
+    fn problem(&self, obstacle: &Obstacle) -> String {
+        match obstacle {
+            Obstacle::NoGroup => "does not exist".into(),
+            Obstacle::MixedSchedulers(first, second) => format!("has pods for the schedulers {first:?} and {second:?}"),
+            Obstacle::TooFewPods => {
+                format!("needs {} more pod(s) to reach its minCount", self.needed - self.pending.len())
+            }
+            Obstacle::Refused(pod, message) => {
+                format!("cannot reach its minCount, because {} does not fit: {message}", pod.object.key.name)
+            }
+            Obstacle::TooLarge => "needs more writes than one atomic command can hold; lower its minCount".into(),
+        }
+    }
+
+    fn remedy(&self, obstacle: &Obstacle) -> String {
+        let name = &self.key.name;
+        match obstacle {
+            Obstacle::NoGroup => format!("create the PodGroup {name}"),
+            Obstacle::MixedSchedulers(..) => format!("give all pods of the group {name} the same schedulerName"),
+            Obstacle::TooFewPods => format!("create or ungate more pods of the group {name}"),
+            Obstacle::Refused(pod, _) => {
+                format!("make {0} fit; `rutter why pod/{0}` says what it needs", pod.object.key.name)
+            }
+            Obstacle::TooLarge => format!("use a PodGroup with a lower minCount than that of {name}"),
+        }
     }
 
     /// Corrects the explanation of a pod that may fit alone, but must wait for its group.
@@ -226,19 +258,15 @@ impl<'a> Gang<'a> {
         match failure {
             GangFailure::Waits(_) => explanation.nominate(node.as_deref()),
             GangFailure::Later | GangFailure::AfterPreemption => {}
-            GangFailure::Unschedulable(_) => {
-                let name = &self.key.name;
+            GangFailure::Unschedulable(Obstacle::Refused(pod, _)) if Some(pod.id) == planner.explained => {
+                // The pod's own remedies hold, but the gang gives up its nominations.
+                if explanation.nominated_node.take().is_some() {
+                    explanation.remedies.remove(0);
+                }
+            }
+            GangFailure::Unschedulable(obstacle) => {
                 (explanation.nominated_node, explanation.victims) = (None, Vec::new());
-                explanation.remedies = vec![match self.object {
-                    None => format!("create the PodGroup {name}"),
-                    Some(_) if self.mixed_schedulers.is_some() => {
-                        format!("give all pods of the group {name} the same schedulerName")
-                    }
-                    Some(_) if self.pending.len() < self.needed => {
-                        format!("create or ungate more pods of the group {name}")
-                    }
-                    Some(_) => format!("make space for {} pods of the group {name} at once", self.needed),
-                }];
+                explanation.remedies = vec![self.remedy(obstacle)];
             }
         }
     }

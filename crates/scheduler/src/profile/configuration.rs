@@ -102,6 +102,9 @@ fn profile(entry: &Value) -> Result<Profile, String> {
         for enabled in items(set, "enabled")? {
             only_fields(enabled, "name weight")?;
             if let Some(plugin) = plugin(enabled)? {
+                if !extends(plugin, point) {
+                    return Err(format!("the plugin {} cannot be enabled at {point}", plugin.name()));
+                }
                 set_weight(&mut profile, point, plugin, number(enabled, "weight", 0..=INT32_MAX, 1)?.max(1));
             }
         }
@@ -124,6 +127,17 @@ fn plugin(entry: &Value) -> Result<Option<Plugin>, String> {
         return Err(format!("the plugin {name:?} does not exist"));
     }
     Ok(known)
+}
+
+/// Whether the plug-in exists at this extension point. The points that have no effect accept every plug-in.
+fn extends(plugin: Plugin, point: &str) -> bool {
+    use Plugin::{DefaultPreemption, ImageLocality, NodeResourcesBalancedAllocation, VolumeBinding};
+    match point {
+        "filter" => !matches!(plugin, NodeResourcesBalancedAllocation | ImageLocality | DefaultPreemption),
+        "postFilter" => plugin == DefaultPreemption,
+        "score" => plugin == VolumeBinding || PLUGINS[plugin as usize].1 > 0,
+        _ => true,
+    }
 }
 
 /// The weight 0 disables the plug-in at this extension point.

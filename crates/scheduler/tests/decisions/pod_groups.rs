@@ -19,7 +19,7 @@ fn a_gang_waits_for_its_group_its_pods_and_space_and_is_bound_by_one_command() {
     world.add("pods", ["a", "b"].map(|name| member(pod(name, "1"))));
     assert_eq!(world.message("a"), "pod group \"g\" does not exist");
     world.add(GROUPS, [gang(3)]);
-    assert!(world.message("b").ends_with("needs 3 more pod(s) to reach its minCount, but has only 2 waiting"));
+    assert!(world.message("b").ends_with("needs 1 more pod(s) to reach its minCount"));
     world.add("pods", [member(pod("c", "1")), pod("single", "1")]);
     assert_eq!((bound(&world), status(&world), world.node_of("single")), (0, json!("False"), "n1".into()));
     let explanation = world.explain("a");
@@ -32,6 +32,17 @@ fn a_gang_waits_for_its_group_its_pods_and_space_and_is_bound_by_one_command() {
     world.delete("pods", "default", "a");
     world.add("pods", [member(pod("a", "1"))]);
     assert_eq!(bound(&world), 3, "bound pods count towards minCount");
+}
+
+#[test]
+fn the_explanation_of_a_gang_leads_to_the_pod_that_does_not_fit() {
+    let mut world = TestCluster::new();
+    world.put("nodes", node("n", "8"));
+    world.put(GROUPS, gang(2));
+    world.add("pods", [pod("a", "1"), spec(pod("b", "1"), "nodeSelector", json!({"disk": "ssd"}))].map(member));
+    assert!(world.message("a").contains("cannot reach its minCount, because b does not fit: 0/1 nodes"));
+    assert_eq!(world.explain("a").remedies, ["make b fit; `rutter why pod/b` says what it needs"]);
+    assert_eq!(world.explain("b").remedies, ["label n to match the pod's nodeSelector and node affinity"]);
 }
 
 #[test]

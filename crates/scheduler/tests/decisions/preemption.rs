@@ -32,6 +32,8 @@ fn one_command_deletes_the_victim_and_nominates_the_pod() {
     assert!(
         world.message("high").ends_with("preemption: not eligible due to a terminating pod on the nominated node.")
     );
+    world.add("pods", [ranked("late", "1", -2_000)]);
+    assert!(world.explain("late").remedies[0].ends_with("it also reserves space for 1 nominated pod(s)"));
     world.finish_terminations();
     assert_eq!([world.node_of("high"), world.nomination("high")], ["n", ""]);
 }

@@ -54,6 +54,7 @@ fn an_invalid_configuration_is_reported_and_the_default_profile_runs() {
         ("profiles: 3", "profiles must be a list"),
         ("profiles: [{}, {}]", "two profiles have the schedulerName default-scheduler"),
         ("profiles: [{plugins: {score: {enabled: [{name: Luck}]}}}]", "the plugin \"Luck\" does not exist"),
+        ("profiles: [{plugins: {score: {enabled: [{name: NodePorts}]}}}]", "NodePorts cannot be enabled at score"),
         ("profiles: [{pluginConfig: [{name: InterPodAffinity, args: {hardPodAffinityWeight: -1}}]}]", "from 0 to 100"),
     ] {
         let mut world = cluster();
@@ -62,6 +63,8 @@ fn an_invalid_configuration_is_reported_and_the_default_profile_runs() {
         let events = world.events("InvalidConfiguration");
         assert!(events.len() == 1 && events[0].contains(error), "{events:?}");
         assert_eq!(world.node_of("p"), "large");
+        world.put("pods", spec(pod("q", "1"), "schedulerName", "other"));
+        assert!(world.explain("q").remedies[0].starts_with("correct the ConfigMap"));
     }
 }
 
