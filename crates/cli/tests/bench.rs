@@ -1,8 +1,11 @@
 //! Runs each benchmark briefly and checks the fields of its JSON output.
 
-use crate::cluster::{Cluster, rutter, text};
+use crate::cluster::{Cluster, eventually, rutter, text};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
-use std::process::Command;
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
 
 fn bench(arguments: &[&str]) -> Value {
     let dir = tempfile::tempdir().expect("a directory");
@@ -109,4 +112,27 @@ fn schedule() {
         assert_numbers(&case[phase], &["pods_per_second", "cpu_us_per_pod"]);
     }
     assert!(case["decisions"]["p99_us"].as_u64() > Some(0), "{case}");
+}
+
+#[test]
+fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let start = |port: &str| {
+        let mut command = Command::new(rutter());
+        command.args(["bench", "failover", "--kills", "100", "--api-port", port]).current_dir(dir.path());
+        command.stderr(Stdio::piped()).spawn().expect("rutter runs")
+    };
+    let assert_fails = |child: Child, phrase: &str| {
+        let error = text(&child.wait_with_output().expect("rutter ends").stderr);
+        assert!(error.contains(phrase), "{error}");
+        assert_eq!(std::fs::read_dir(dir.path()).expect("reads").count(), 0);
+    };
+    assert_fails(start("65535"), "is not in 1024..=65000");
+    let taken = TcpListener::bind("127.0.0.1:16644").expect("a free port");
+    assert_fails(start("16643"), "choose another --api-port");
+    drop(taken);
+    let running = start("16643");
+    eventually("the first member listens", || TcpStream::connect("127.0.0.1:16644").ok());
+    kill(Pid::from_raw(running.id().cast_signed()), Signal::SIGINT).expect("it runs");
+    assert_fails(running, "interrupted");
 }

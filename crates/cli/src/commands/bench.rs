@@ -19,12 +19,15 @@ mod user;
 mod watch;
 
 use crate::commands::replay::{self, Replay};
+use crate::commands::up::layout::base_port;
 use crate::failure::{Failure, Output};
 use crate::output;
 use cluster::Cluster;
+use futures::future::{Either, select};
 use scratch::ScratchDir;
 use serde_json::Value;
 use std::path::Path;
+use std::pin::pin;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Bench {
@@ -51,7 +54,7 @@ pub(crate) struct State {
     #[arg(long, default_value_t = 1024)]
     size: usize,
     /// Base port of the temporary cluster.
-    #[arg(long, default_value_t = 8043)]
+    #[arg(long, default_value_t = 8043, value_parser = base_port())]
     api_port: u16,
 }
 
@@ -70,21 +73,28 @@ pub(crate) struct Failover {
     #[arg(long, default_value_t = 1024)]
     size: usize,
     /// Base port of the temporary cluster.
-    #[arg(long, default_value_t = 7743)]
+    #[arg(long, default_value_t = 7743, value_parser = base_port())]
     api_port: u16,
 }
 
 pub(crate) async fn run(bench: &Bench, output: Output) -> Result<(), Failure> {
-    let result = match bench {
+    // Dropping the benchmark stops its processes and removes its directory.
+    match select(pin!(crate::stopped()), pin!(measure(bench))).await {
+        Either::Left(_) => return Err(Failure::new("the benchmark was interrupted", "run it again to get a result")),
+        Either::Right((result, _)) => output::print(output, &result?, table),
+    }
+    Ok(())
+}
+
+async fn measure(bench: &Bench) -> Result<Value, Failure> {
+    match bench {
         Bench::Log(log) => log::run(log).await,
         Bench::Api(loads) => api_suite::run(loads).await,
         Bench::Dns(dns) => dns::run(dns).await,
         Bench::Schedule(cases) => schedule::run(cases).await,
         Bench::Failover(failover) => run_failover(failover).await,
         Bench::State(state) => run_state(state).await,
-    };
-    output::print(output, &result?, table);
-    Ok(())
+    }
 }
 
 async fn run_failover(bench: &Failover) -> Result<Value, Failure> {

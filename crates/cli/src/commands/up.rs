@@ -46,7 +46,7 @@ pub(crate) struct Up {
     #[arg(long = "registry", value_name = "HOST=URL")]
     pub(crate) registries: Vec<RegistryEndpoint>,
     /// API port for the kubeconfig. The members listen on the following ports.
-    #[arg(long, default_value_t = 6443, value_parser = clap::value_parser!(u16).range(1024..=65000))]
+    #[arg(long, default_value_t = 6443, value_parser = layout::base_port())]
     pub(crate) api_port: u16,
     #[command(flatten)]
     pub(crate) parts: PartFlags,

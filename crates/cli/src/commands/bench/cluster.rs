@@ -34,7 +34,10 @@ impl Cluster {
             Failure::new(format!("{}: {error}", dir.display()), "run the benchmark in a writable directory")
         })?;
         let mut running = Vec::new();
-        let target = start(&layout, &[], &mut running, &|_, _| ()).await?;
+        // The usual advice names a log file, which is deleted with the benchmark's directory.
+        let advise =
+            |failure: Failure| Failure::new(failure.what, "choose another --api-port, or use a less busy machine");
+        let target = start(&layout, &[], &mut running, &|_, _| ()).await.map_err(advise)?;
         Ok(Self { running, target, layout })
     }
 

@@ -5,6 +5,7 @@ use super::etcd::Etcd;
 use super::measure::{Measurement, median, parse_clients, parse_rounds, ratio, round, summary};
 use super::process;
 use super::scratch::ScratchDir;
+use crate::commands::up::layout::base_port;
 use crate::failure::Failure;
 use crate::operator;
 use hyper::Method;
@@ -28,10 +29,10 @@ pub(crate) struct LogBench {
     #[arg(long, default_value_t = 3, value_parser = parse_rounds)]
     rounds: usize,
     /// Base port of the temporary cluster.
-    #[arg(long, default_value_t = 7443)]
+    #[arg(long, default_value_t = 7443, value_parser = base_port())]
     api_port: u16,
     /// Base port of the etcd members.
-    #[arg(long, default_value_t = 7379)]
+    #[arg(long, default_value_t = 7379, value_parser = base_port())]
     etcd_port: u16,
 }
 

@@ -9,6 +9,7 @@ use super::measure::{Measurement, ratio, round};
 use super::process::CpuMeter;
 use super::scratch::ScratchDir;
 use crate::client::{ApiClient, Connection};
+use crate::commands::up::layout::base_port;
 use crate::failure::Failure;
 use crate::operator;
 use cases::{CASES, Case, Method, PODS_PER_NODE};
@@ -40,7 +41,7 @@ pub(crate) struct ScheduleBench {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u8).range(1..=100))]
     percent: u8,
     /// Base port of the temporary clusters.
-    #[arg(long, default_value_t = 8343)]
+    #[arg(long, default_value_t = 8343, value_parser = base_port())]
     api_port: u16,
 }
 

@@ -27,6 +27,11 @@ pub(crate) struct Layout {
     pub(crate) authentication: AuthenticationFlags,
 }
 
+/// Parses the first port of a local cluster. The cluster's other ports follow it, so they must exist too.
+pub(crate) fn base_port() -> clap::builder::RangedI64ValueParser<u16> {
+    clap::value_parser!(u16).range(1024..=65000)
+}
+
 pub(crate) fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
