@@ -1,13 +1,21 @@
 //! The program of the built-in image `rutter.dev/hello`: serves a page with its pod and node name, or fetches the page
 //! of a Service. It serves one connection at a time and is not meant for benchmarks.
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::SignalFd;
 use nix::sys::socket::{
     AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, SockaddrIn6, SockaddrLike, bind, setsockopt, socket,
     sockopt,
 };
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv6Addr, SocketAddrV6, TcpListener, TcpStream};
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
 use std::time::Duration;
+
+/// After a signal, the server exits when its last request is this old.
+const DRAIN_QUIET: Duration = Duration::from_millis(500);
+/// The longest time for which it serves after a signal.
+const DRAIN_MAX: Duration = Duration::from_secs(3);
 
 /// Serves on `PORT` (default 8080) until it is terminated. With an argument `HOST[:PORT]` it prints the page of that
 /// server instead.
@@ -33,32 +41,58 @@ pub fn main(target: Option<&str>) -> i32 {
             return 1;
         }
     };
-    exit_on_signal();
     let pod = env_var("POD_NAME").or_else(|| env_var("HOSTNAME")).or_else(hostname).unwrap_or_default();
     let node = env_var("NODE_NAME").unwrap_or_default();
-    println!("hello from pod {pod} on node {node}, port {port}");
-    for stream in listener.incoming() {
-        let Ok(mut stream) = stream else { continue };
-        let _ = stream.set_read_timeout(Some(Duration::from_secs(5)));
-        let mut request = Vec::new();
-        let mut buffer = [0; 1024];
-        while !request.windows(4).any(|end| end == b"\r\n\r\n") && request.len() < 16 * 1024 {
-            match stream.read(&mut buffer) {
-                Ok(count) if count > 0 => request.extend_from_slice(&buffer[..count]),
-                _ => break,
-            }
+    // PID 1 of a namespace receives these signals only if it blocks or handles them.
+    let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
+    let served = signals.thread_block().and_then(|()| SignalFd::new(&signals)).map(|signals| {
+        println!("hello from pod {pod} on node {node}, port {port}");
+        serve(&listener, signals.as_fd(), &page(&pod, &node));
+    });
+    served.inspect_err(|error| eprintln!("cannot wait for signals: {error}")).map_or(1, |()| 0)
+}
+
+/// Serves until `stop` is readable. Proxies learn of a pod's deletion only after its signal, so a server that is in use
+/// continues until they have stopped sending.
+fn serve(listener: &TcpListener, stop: BorrowedFd<'_>, page: &str) {
+    let (mut quiet_at, mut deadline) = (rt::now(), None);
+    loop {
+        let left = deadline.map(|deadline| quiet_at.min(deadline).since(rt::now()));
+        if left.is_some_and(|left| left.is_zero()) {
+            return;
         }
-        let line =
-            String::from_utf8_lossy(request.split(|byte| *byte == b'\r').next().unwrap_or_default()).into_owned();
-        println!("{line}");
-        let page = page(&pod, &node);
-        let head = format!(
-            "HTTP/1.1 200 OK\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
-            page.len()
-        );
-        let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(page.as_bytes()));
+        let mut sources = [listener.as_fd(), stop].map(|source| PollFd::new(source, PollFlags::POLLIN));
+        let _ = match left {
+            None => poll(&mut sources, PollTimeout::NONE),
+            Some(left) => poll(&mut sources[..1], PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO)),
+        };
+        let [connected, stopped] = sources.map(|source| source.any() == Some(true));
+        if stopped {
+            deadline = Some(rt::now().after(DRAIN_MAX));
+        }
+        if connected && let Ok((stream, _)) = listener.accept() {
+            respond(stream, page);
+            quiet_at = rt::now().after(DRAIN_QUIET);
+        }
     }
-    0
+}
+
+fn respond(mut stream: TcpStream, page: &str) {
+    let _ = stream.set_read_timeout(Some(Duration::from_secs(5)));
+    let mut request = Vec::new();
+    let mut buffer = [0; 1024];
+    while !request.windows(4).any(|end| end == b"\r\n\r\n") && request.len() < 16 * 1024 {
+        match stream.read(&mut buffer) {
+            Ok(count) if count > 0 => request.extend_from_slice(&buffer[..count]),
+            _ => break,
+        }
+    }
+    println!("{}", String::from_utf8_lossy(request.split(|byte| *byte == b'\r').next().unwrap_or_default()));
+    let response = format!(
+        "HTTP/1.1 200 OK\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{page}",
+        page.len()
+    );
+    let _ = stream.write_all(response.as_bytes());
 }
 
 fn fetch(other: &str) -> std::io::Result<String> {
@@ -109,23 +143,30 @@ fn hostname() -> Option<String> {
     nix::unistd::gethostname().ok()?.into_string().ok()
 }
 
-/// PID 1 of a namespace receives SIGTERM only if it has a handler.
-fn exit_on_signal() {
-    extern "C" fn exit_now(_: i32) {
-        // SAFETY: _exit is async-signal-safe.
-        unsafe { nix::libc::_exit(0) }
-    }
-    for signal in [nix::sys::signal::Signal::SIGTERM, nix::sys::signal::Signal::SIGINT] {
-        // SAFETY: the handler calls only _exit.
-        let _ = unsafe { nix::sys::signal::signal(signal, nix::sys::signal::SigHandler::Handler(exit_now)) };
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_in_use_answers_after_its_signal_and_then_exits() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let (stop, mut signal) = std::io::pipe().expect("a pipe");
+        signal.write_all(b"x").expect("writes");
+        let clients = [(); 3].map(|()| {
+            let mut client = TcpStream::connect(listener.local_addr().expect("an address")).expect("connects");
+            client.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("writes");
+            client
+        });
+        serve(&listener, stop.as_fd(), "page");
+        drop(listener);
+        for client in clients {
+            assert!(std::io::read_to_string(client).expect("a response").ends_with("\r\n\r\npage"));
+        }
+    }
+
     #[test]
     fn the_page_names_pod_and_node() {
-        assert_eq!(super::page("p", "n"), "Hello from pod p on node n.\n");
-        assert_eq!(super::page("p", ""), "Hello from pod p.\n");
+        assert_eq!(page("p", "n"), "Hello from pod p on node n.\n");
+        assert_eq!(page("p", ""), "Hello from pod p.\n");
     }
 }

@@ -31,6 +31,9 @@ spec:
           image: {{ .Values.image }}
           # As process 1, httpd would ignore SIGTERM.
           command: [sh, -c, "trap exit TERM; httpd -f -p 8080 -h /www & wait $!"]
+          # Proxies learn of a pod's deletion a moment after it begins.
+          lifecycle:
+            preStop: {sleep: {seconds: 2}}
           env:
             - {name: PGHOST, value: {{ .Release.Name }}-database}
             - {name: PGCONNECT_TIMEOUT, value: "2"}
