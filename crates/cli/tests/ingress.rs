@@ -8,6 +8,10 @@ fn kubectl(cluster: &Cluster, line: &str) -> String {
     cluster.kubectl(&Vec::from_iter(line.split(' ')))
 }
 
+fn await_event(cluster: &Cluster, phrase: &str) {
+    eventually(phrase, || kubectl(cluster, "describe ingress web").contains(phrase).then_some(()));
+}
+
 fn set_certificate(cluster: &Cluster, chain: &str, key: &str) {
     let patch = json!({"stringData": {"tls.crt": chain, "tls.key": key}});
     cluster.kubectl(&["patch", "secret", "web", "-p", &patch.to_string()]);
@@ -37,10 +41,15 @@ fn without_root_a_broken_certificate_is_reported_and_the_last_valid_one_is_serve
     let cluster = if is_root() { Cluster::start_as_nobody(18_743) } else { Cluster::start(18_743, &[]) };
     let (first, address) = (deploy(&cluster), "127.0.0.1:32081");
     eventually("the page is served", || get(&cluster, address, &first));
+    if std::fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").is_ok_and(|port| port == "1024\n") {
+        await_event(&cluster, "Its node ports also reach the proxy: 32080 for 80, 32081 for 443");
+    }
     let second = TlsCertificate::self_signed("web.test").expect("a certificate");
     set_certificate(&cluster, &second.chain, &first.key);
-    let expected = "tls.key does not match the first certificate in tls.crt. Its last valid certificate is served";
-    eventually("an Event explains", || kubectl(&cluster, "describe ingress web").contains(expected).then_some(()));
+    await_event(
+        &cluster,
+        "tls.key does not match the first certificate in tls.crt. Its last valid certificate is served",
+    );
     assert!(get(&cluster, address, &first).is_some());
     set_certificate(&cluster, &second.chain, &second.key);
     eventually("the new certificate is served", || get(&cluster, address, &second));
@@ -72,4 +81,7 @@ fn other_proxies_run_in_their_image_and_replace_each_other_without_a_failed_requ
     eventually("NGINX serves the page", || {
         get(&cluster, &address, &certificate).expect("no request fails").contains("server: nginx").then_some(())
     });
+    kubectl(&cluster, r#"-n kube-system patch configmap parts -p {"data":{"ingress-image":"localhost:1/missing"}}"#);
+    await_event(&cluster, "A pod of the proxy cannot start");
+    assert!(get(&cluster, &address, &certificate).is_some(), "the old pod still serves");
 }

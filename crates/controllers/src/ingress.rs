@@ -39,6 +39,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         INGRESSES | CLASSES => true,
         "services" | "secrets" => has_ingresses(&key.namespace),
         "namespaces" => &*key.name == PROXY_NAMESPACE || has_ingresses(&key.name),
+        "pods" => proxy::is_pod(&event.object),
+        "events" => proxy::is_port_event(&event.object),
         _ => parts::is_key(key),
     };
     if affected || matches!(&*key.name, PROXY_NAME | permissions::TLS_ROLE) { all(view) } else { Vec::new() }
@@ -83,12 +85,15 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
     }
     // This is one command, because a pod that outlived its ServiceAccount would keep an invalid token.
     decision.push(writes, "");
-    if let Some(message) = proxy::missing_address(view) {
-        ingresses.iter_mut().for_each(|ingress| ingress.warn("NoAddress", message.clone()));
+    for (reason, message) in proxy::problems(view) {
+        ingresses.iter_mut().for_each(|ingress| ingress.warn(reason, message.clone()));
     }
     let listed = ingresses.iter().filter(|ingress| table.ingresses.contains_key(&ingress.name()));
     let mut statuses = listed.filter_map(|ingress| set_addresses(ingress.object, &ingress.value, &addresses));
     decision.push(batch(&mut statuses), "");
+    if enabled {
+        ingresses.extend(ingresses_without_class(view));
+    }
     for ingress in &ingresses {
         let component = "ingress-controller";
         let warnings = ingress.warnings.iter();
@@ -141,6 +146,20 @@ fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
     let mut served: Vec<_> = live.map(|one| ServedIngress::new(one)).filter(|one| is_served(&one.value)).collect();
     served.sort_by_key(|ingress| ingress.object.created);
     served
+}
+
+/// Returns the Ingresses that name a missing class, each with its warning.
+fn ingresses_without_class(view: &View) -> impl Iterator<Item = ServedIngress<'_>> {
+    view.list(INGRESSES, None).filter_map(|object| {
+        let class = object.value_at(&["spec", "ingressClassName"]);
+        let class = class.as_str().filter(|class| view.get(CLASSES, "", class).is_none())?;
+        let message = format!(
+            "The IngressClass {class} does not exist: install its controller, or set ingressClassName to {CLASS}"
+        );
+        let mut ingress = ServedIngress::new(object);
+        ingress.warn("ClassNotFound", message);
+        Some(ingress)
+    })
 }
 
 /// Removes the proxy's addresses from the Ingresses that are in the stored table but not in `table`. These stay listed

@@ -205,3 +205,15 @@ fn an_ingress_names_the_service_that_has_its_port() {
     let explains = |event: &Value| event["reason"] == "NoAddress" && text(event, "/message").contains("default/first");
     assert!(events.iter().any(explains), "{events:?}");
 }
+
+#[test]
+fn an_ingress_says_that_its_class_does_not_exist() {
+    let mut cluster = Cluster::new(1);
+    let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": "other"},
+        "spec": {"controller": "example.com/other"}});
+    cluster.create(CLASSES, class);
+    for class in ["nginx", "other"] {
+        create(&mut cluster, "default", class, json!({"ingressClassName": class, "defaultBackend": backend("web")}));
+    }
+    assert_eq!([reasons(&cluster, "nginx"), reasons(&cluster, "other")], [vec!["ClassNotFound"], vec![]]);
+}

@@ -5,6 +5,7 @@ use api::admission::request::{AdmissionRequest, Operation};
 use api::command::Write;
 use api::kinds::core::service;
 use api::kinds::networking::ingress::route_table::{HTTP_PORT, HTTPS_PORT, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR};
+use api::object::Object;
 use api::parts::{self, Choice, Part};
 use api::unstructured::{annotation, at, bump_generation, list, set, text};
 use api::user::UserInfo;
@@ -14,6 +15,8 @@ use store::view::View;
 
 const DEPLOYMENTS: &str = "deployments.apps";
 const SERVICES: &str = "services";
+const NAME_LABEL: &str = "app.kubernetes.io/name";
+const PORT_UNAVAILABLE: &str = "PortUnavailable";
 const BUILTIN_IMAGE: &str = "rutter.dev/hello";
 /// The annotation with the program and the image from which the containers were generated.
 const GENERATED_FOR: &str = "rutter.dev/ingress-proxy";
@@ -75,8 +78,58 @@ pub(super) fn addresses(view: &View) -> Vec<Value> {
     addresses
 }
 
+/// Returns the reasons and messages of the proxy's problems. Users look for them on their Ingress.
+pub(super) fn problems(view: &View) -> Vec<(&'static str, String)> {
+    let problems = [
+        ("NoAddress", missing_address(view)),
+        (PORT_UNAVAILABLE, closed_port(view)),
+        ("ProxyNotStarted", failing_pod(view)),
+    ];
+    problems.into_iter().filter_map(|(reason, message)| Some((reason, message?))).collect()
+}
+
+pub(super) fn is_pod(pod: &Object) -> bool {
+    &*pod.key.namespace == PROXY_NAMESPACE && pod.facet.label(NAME_LABEL) == Some(PROXY_NAME)
+}
+
+/// Whether the Event says that a port of the proxy's Service is not available.
+pub(super) fn is_port_event(event: &Object) -> bool {
+    &*event.key.namespace == PROXY_NAMESPACE
+        && event.facet.field("involvedObject.name") == Some(PROXY_NAME)
+        && event.facet.field("reason") == Some(PORT_UNAVAILABLE)
+}
+
+/// Repeats a node's report that it cannot open a port, and names the node ports.
+fn closed_port(view: &View) -> Option<String> {
+    let service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)?;
+    let (uid, service) = (service.uid.to_string(), service.value());
+    let events = view.list("events", Some(PROXY_NAMESPACE)).filter(|event| is_port_event(event));
+    let mut events =
+        events.filter(|event| event.facet.field("involvedObject.uid") == Some(&uid)).map(|one| one.value());
+    // The load balancer's own Events belong to `missing_address`.
+    let event = events.find(|event| !text(event, "/source/host").is_empty())?;
+    let node_ports =
+        list(&service, "/spec/ports").iter().map(|port| format!("{} for {}", port["nodePort"], port["port"]));
+    let (report, node_ports) = (text(&event, "/message"), Vec::from_iter(node_ports).join(", "));
+    Some(format!("The proxy's Service got this report: {report}. Its node ports also reach the proxy: {node_ports}"))
+}
+
+fn failing_pod(view: &View) -> Option<String> {
+    view.list("pods", Some(PROXY_NAMESPACE)).filter(|pod| is_pod(pod) && pod.facet.deleting.is_none()).find_map(|pod| {
+        let (name, status) = (&pod.key.name, pod.value_at(&["status"]));
+        let containers = ["/initContainerStatuses", "/containerStatuses"].into_iter().flat_map(|at| list(&status, at));
+        let mut reasons = containers.map(|container| text(container, "/state/waiting/reason"));
+        reasons.any(|reason| !matches!(reason, "" | "ContainerCreating" | "PodInitializing")).then(|| {
+            format!(
+                "A pod of the proxy cannot start: `kubectl -n {PROXY_NAMESPACE} describe pod {name}` says why. \
+                The key ingress-image of the ConfigMap kube-system/parts selects its image"
+            )
+        })
+    })
+}
+
 /// Returns the load balancer's reason why the proxy's Service has no address, such as a port that is taken.
-pub(super) fn missing_address(view: &View) -> Option<String> {
+fn missing_address(view: &View) -> Option<String> {
     let service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)?.value();
     let reason = match Part::LoadBalancer.choice(view.get_key(&parts::key())) {
         Choice::Off => "load-balancer is off in the ConfigMap kube-system/parts; turn it on, or use the node ports",
@@ -87,7 +140,7 @@ pub(super) fn missing_address(view: &View) -> Option<String> {
 }
 
 fn labels() -> Value {
-    json!({"app.kubernetes.io/name": PROXY_NAME})
+    json!({NAME_LABEL: PROXY_NAME})
 }
 
 /// Returns the proxy's program and image, or `None` if ingress is off or left to another controller.

@@ -19,7 +19,7 @@ const FOREIGN_ANNOTATIONS: [&str; 3] = ["ingress.kubernetes.io/", "haproxy.org/"
 /// The table of one Ingress, and the route to its default backend for each of its hosts and for all hosts.
 type IngressRules = (RouteTable, BTreeMap<String, PathRoute>);
 
-/// An Ingress of Rutter's class.
+/// An Ingress of Rutter's class, or of a class that does not exist.
 pub(super) struct ServedIngress<'a> {
     pub(super) object: &'a Object,
     pub(super) value: Value,
