@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 /// The one key that is not a part: the container image of the ingress proxy.
 pub const INGRESS_IMAGE: &str = "ingress-image";
-/// Values that look like a switch. They would otherwise count as the names of other implementations.
-const AMBIGUOUS: [&str; 9] = ["true", "false", "yes", "no", "enabled", "disabled", "none", "default", "built-in"];
+/// Values that look like a switch or like the default. They would otherwise count as the names of other implementations.
+const AMBIGUOUS: [&str; 11] =
+    ["true", "false", "yes", "no", "enabled", "disabled", "none", "default", "built-in", "embedded", "rutter"];
 
 /// A part of the cluster that a user can replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

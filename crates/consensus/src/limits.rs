@@ -33,7 +33,8 @@ pub(crate) const HEARTBEAT_MS: u64 = 60;
 /// Bounds of the election timeout, in milliseconds. A follower starts an election when it has heard no leader for the
 /// upper bound plus a random time between the bounds. Writes resume within 500 ms unless the first vote is split.
 pub(crate) const ELECTION_MS: (u64, u64) = (100, 180);
-/// How long a follower has heard no leader when openraft's tick resumes. No election is due before that.
+/// How long a follower has heard no leader when openraft's tick resumes. No election is due before that, except after
+/// a failed leadership transfer; such an election waits too.
 pub(crate) const SILENCE_BEFORE_TICKS: Duration = Duration::from_millis(ELECTION_MS.1 + ELECTION_MS.0);
 /// Entries in one append to a follower.
 pub(crate) const APPEND_ENTRIES_MAX: u64 = 512;
