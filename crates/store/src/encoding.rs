@@ -12,6 +12,14 @@ use bytes::Bytes;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
+/// Whether the 8 bytes after a file's magic number are a format version and its complement. No checksum covers them, so
+/// each later format must write the complement where the present ones have zeros. Otherwise its files count as damaged.
+pub(crate) fn is_confirmed_version(bytes: &[u8]) -> bool {
+    bytes
+        .split_at_checked(4)
+        .is_some_and(|(version, complement)| version.iter().map(|byte| !byte).eq(complement.iter().copied()))
+}
+
 /// Decodes parts from the front of a byte slice.
 pub(crate) struct Decoder<'a>(pub(crate) &'a [u8]);
 

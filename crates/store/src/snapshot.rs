@@ -24,7 +24,7 @@ const BLOCK_BYTES: usize = 256 * 1024;
 #[derive(Debug)]
 pub enum SnapshotError {
     Io(io::Error),
-    /// A later version of Rutter wrote the data, or it is not a snapshot.
+    /// A later version of Rutter wrote the data.
     Version,
     Damaged(&'static str),
     /// All checksums are valid, but the state's hash differs from the saved hash.
@@ -38,7 +38,7 @@ impl std::fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Io(error) => write!(f, "the snapshot cannot be read: {error}; ask for it again"),
-            Self::Version => f.write_str("the data is not a snapshot of version 1 or 2: use a later Rutter"),
+            Self::Version => f.write_str("the snapshot's format is later than version 2: use a later Rutter"),
             Self::Damaged(what) => write!(f, "the snapshot is damaged ({what}): ask for it again"),
             Self::Hash { wanted, found } => {
                 write!(f, "the snapshot's state has hash {found} where {wanted} was written: ask another member for it")
@@ -123,8 +123,11 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
     let mut lead = [0; 16];
     input.read_exact(&mut lead)?;
     let timed = lead[8..12] == VERSION.to_le_bytes();
-    if lead[..8] != MAGIC || !timed && lead[8..12] != FIRST_VERSION.to_le_bytes() || lead[12..] != [0; 4] {
+    if lead[..8] == MAGIC && encoding::is_confirmed_version(&lead[8..]) {
         return Err(SnapshotError::Version);
+    }
+    if lead[..8] != MAGIC || !timed && lead[8..12] != FIRST_VERSION.to_le_bytes() || lead[12..] != [0; 4] {
+        return Err(SnapshotError::Damaged("it does not begin with a snapshot's magic number and version"));
     }
     let summary = read_block(input)?;
     let mut parts = Decoder(&summary);
@@ -199,6 +202,19 @@ fn read_block(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
 mod tests {
     use super::*;
     use crate::state::StoredOutcome;
+
+    #[test]
+    fn a_flipped_bit_is_not_taken_for_a_later_version() {
+        let mut bytes = Vec::new();
+        write(&State::default(), ChainHash::default(), &mut bytes).expect("writes");
+        for bit in 0..128 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(matches!(read(&mut &flipped[..]), Err(SnapshotError::Damaged(_))), "bit {bit}");
+        }
+        bytes[8..16].copy_from_slice(&[3u32, !3].map(u32::to_le_bytes).concat());
+        assert!(matches!(read(&mut &bytes[..]), Err(SnapshotError::Version)));
+    }
 
     /// As version 1 wrote it: outcomes without their times.
     #[test]

@@ -4,6 +4,7 @@
 //! A segment has 16 bytes (magic, format version, zeros), a `Segment` frame as its header, then batches: frames closed
 //! by a `Footer`. Each batch is written and synced before the next. So a bad frame is a torn write only if no later
 //! batch follows it, and if `torn_write` recognises it.
+use crate::encoding::is_confirmed_version;
 use crate::limits::VOTE_BYTES_MAX;
 use crate::log::error::LogError;
 use crate::log::frame::{self, ALIGN, ChainHash, FrameError, FrameHeader, HEAD, Kind, Position};
@@ -89,12 +90,14 @@ impl SegmentHeader {
             return Ok(None);
         }
         let found = frame::u32_at(bytes, 8);
-        if found != VERSION {
+        if found > VERSION && is_confirmed_version(&bytes[8..PREAMBLE]) {
             return Err(LogError::Version { segment: segment.to_owned(), found });
         }
         let rest = &bytes[PREAMBLE..];
         let Ok(head) = frame::read(rest) else { return Ok(None) };
-        let header = (bytes[12..16] == [0; 4]).then(|| Self::parse(&head, frame::payload(&head, rest))).flatten();
+        let header = (found == VERSION && bytes[12..16] == [0; 4])
+            .then(|| Self::parse(&head, frame::payload(&head, rest)))
+            .flatten();
         let damaged = || LogError::Damaged {
             segment: segment.to_owned(),
             offset: 0,

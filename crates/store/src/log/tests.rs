@@ -233,7 +233,17 @@ fn a_cut_at_every_byte_leaves_whole_batches() {
     }
 }
 
-/// A flipped bit is detected when the log is opened or read, also in the last batch.
+#[test]
+fn a_later_version_is_not_taken_for_damage() {
+    let disk = MemoryDisk::default();
+    filled(&disk, 1);
+    let mut files = disk.contents();
+    files.values_mut().for_each(|bytes| bytes[8..16].copy_from_slice(&[2u32, !2].map(u32::to_le_bytes).concat()));
+    let opened = Log::open(Arc::new(MemoryDisk::from(files)), SMALL);
+    assert!(matches!(opened, Err(LogError::Version { found: 2, .. })));
+}
+
+/// A flipped bit is reported as damage when the log is opened or read, also in the last batch.
 #[test]
 fn a_flipped_bit_anywhere_is_seen() {
     for count in [32, 1] {
@@ -244,9 +254,8 @@ fn a_flipped_bit_anywhere_is_seen() {
             for (at, bit) in (0..bytes.len()).flat_map(|at| [(at, at % 8), (at, (at + 5) % 8)]) {
                 let mut files = files.clone();
                 files.get_mut(name).expect("it is there")[at] ^= 1 << bit;
-                let Ok(log) = Log::open(Arc::new(MemoryDisk::from(files)), SMALL) else { continue };
-                match all(&log) {
-                    Err(LogError::Damaged { .. } | LogError::Version { .. }) => {}
+                match Log::open(Arc::new(MemoryDisk::from(files)), SMALL).and_then(|log| all(&log)) {
+                    Err(error) if error.lost() => {}
                     other => panic!("bit {bit} of byte {at} of {name}: {other:?}"),
                 }
             }
