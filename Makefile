@@ -7,7 +7,7 @@ FROM ?= 1
 FUZZ ?= 60
 CASES ?= 100000
 NODES ?= 3
-TARGET := $(shell scripts/target)
+TARGET := $(shell tools/scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
 .PHONY: help up test compat check bench simulate scheduler-equality fuzz cgroup2 install uninstall package package-test clean build release
@@ -17,64 +17,64 @@ help:          ## list the targets
 
 # The tests need the feature. With it, this build and theirs share the compiled crates. The program never injects a bug.
 build:
-	@scripts/install build
+	@tools/scripts/install build
 	@echo "building rutter (the first time takes several minutes on two cores)"
 	@cargo build --locked -p rutter-cli --features api/injected-bugs
 
 release:
-	@scripts/install build
+	@tools/scripts/install build
 	@echo "building rutter with full optimisation (the first time takes about a quarter of an hour on two cores)"
 	@cargo build --locked --release -p rutter-cli
 
 up: build      ## build, then run three members and a node on this machine until Ctrl-C
-	@scripts/install node
+	@tools/scripts/install node
 	@exec $(TARGET)/debug/rutter up --dir $(RUTTER_DIR) $(UP)
 
 test:          ## run all tests, including kubectl transcripts and a short simulation sweep
-	@scripts/install test
-	@scripts/test
+	@tools/scripts/install test
+	@tools/scripts/test
 
 compat: build  ## test stock kubectl, helm, Python, kopf, JavaScript and kube-rs clients; select with SUITES="helm node"
-	@scripts/install compat
-	@scripts/compat $(SUITES)
+	@tools/scripts/install compat
+	@tools/scripts/compat $(SUITES)
 
 check:         ## check formatting, lints, architecture rules and licences
-	@scripts/install check
-	@scripts/check
+	@tools/scripts/install check
+	@tools/scripts/check
 
 bench: release ## run the benchmarks, compare with etcd, and write docs/benchmarks.md; select with SECTIONS="dns parts"
-	@scripts/install bench
-	@scripts/bench $(SECTIONS)
+	@tools/scripts/install bench
+	@tools/scripts/bench $(SECTIONS)
 
 simulate: release ## simulate SEEDS=50 clusters with faults, starting at seed FROM=1, with NODES=3 nodes (0: members only)
 	@$(TARGET)/release/rutter simulate --seed $(FROM) --runs $(SEEDS) --nodes $(NODES) --keep-going
 
 scheduler-equality: ## compare the fast scheduler with the plain one on CASES=100000 random clusters
-	@scripts/install build
+	@tools/scripts/install build
 	@PROPTEST_CASES=$(CASES) cargo test --locked --release -p rutter-scheduler --test decisions fast_equals_plain
 
 fuzz:          ## fuzz each of the eight targets for FUZZ=60 seconds, two at a time
-	@scripts/install build
-	@scripts/fuzz $(FUZZ)
+	@tools/scripts/install build
+	@tools/scripts/fuzz $(FUZZ)
 
 cgroup2:       ## test container isolation under cgroup v2 in a virtual machine (one to ten minutes)
-	@scripts/install cgroup2
-	@scripts/cgroup2
+	@tools/scripts/install cgroup2
+	@tools/scripts/cgroup2
 
 install: release ## install the binary, systemd units, manual pages and shell completion under PREFIX=/usr/local
-	@scripts/install node
-	@scripts/package install
+	@tools/scripts/install node
+	@tools/scripts/package install
 
 uninstall:     ## stop the services and their pods, and remove the installed files; keeps the data
-	@scripts/package uninstall
+	@tools/scripts/package uninstall
 
 package: release ## build a Debian package in this directory; `apt install ./rutter_*.deb` starts a cluster
-	@scripts/install package
-	@scripts/package deb
+	@tools/scripts/install package
+	@tools/scripts/package deb
 
 package-test: release ## install, restart, upgrade and purge the package in an emulated Debian 12 machine; needs root
-	@scripts/install package-test
-	@scripts/package-test
+	@tools/scripts/install package-test
+	@tools/scripts/package-test
 
 clean:         ## remove the pods and data of `make up`, and the build output
 	@if [ -d "$(RUTTER_DIR)/members/m1" ]; then \

@@ -1,0 +1,34 @@
+//! All integration tests of this crate, in one executable to save link time.
+mod admission;
+mod apply;
+mod audit;
+mod components;
+mod conformance;
+mod corpus;
+mod custom_resources;
+mod discovery;
+mod evictions;
+mod external_authenticators;
+mod flow_control;
+mod golden;
+mod history;
+mod https;
+mod kubectl;
+mod limits;
+mod no_change;
+mod node_access;
+mod parameters;
+mod properties;
+mod protobuf;
+mod proxy;
+mod quotas;
+mod rbac;
+mod semantics;
+mod serve;
+mod streams;
+mod subresources;
+#[path = "../../tools/fuzz/src/targets/mod.rs"]
+mod targets;
+mod tokens;
+mod watches;
+mod workloads;

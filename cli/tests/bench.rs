@@ -1,0 +1,138 @@
+//! Runs each benchmark briefly and checks the fields of its JSON output.
+
+use crate::cluster::{Cluster, eventually, rutter, text};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+
+fn bench(arguments: &[&str]) -> Value {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut command = Command::new(rutter());
+    command.arg("bench").args(arguments).args(["--output", "json"]).current_dir(dir.path()).env_remove("KUBECONFIG");
+    let output = command.output().expect("rutter runs");
+    assert!(output.status.success(), "{arguments:?}: {}{}", text(&output.stdout), text(&output.stderr));
+    let found: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    println!("{arguments:?}: {found}");
+    found
+}
+
+fn assert_numbers(found: &Value, fields: &[&str]) {
+    for field in fields {
+        assert!(found[*field].is_number(), "{field} is not a number: {found}");
+    }
+}
+
+const SUMMARY: [&str; 12] = [
+    "rounds",
+    "operations",
+    "errors",
+    "seconds",
+    "ops_per_second",
+    "ops_per_second_min",
+    "ops_per_second_max",
+    "p50_us",
+    "p99_us",
+    "cpu_us_per_op",
+    "cpu_us_per_op_min",
+    "cpu_us_per_op_max",
+];
+
+#[test]
+fn log() {
+    let short = ["log", "--seconds", "1", "--rounds", "2", "--clients", "4", "--api-port", "16443"];
+    let peer = Command::new("etcd").arg("--version").output().is_ok();
+    if !peer {
+        eprintln!("SKIPPED the comparison with etcd: `tools/scripts/install bench` installs etcd");
+    }
+    let more: &[&str] = if peer { &["--peer", "etcd", "--etcd-port", "16379"] } else { &[] };
+    let found = bench(&[&short[..], more].concat());
+    assert_numbers(&found["rutter"], &SUMMARY);
+    assert_eq!(found["rutter"]["errors"], 0, "{found}");
+    if peer {
+        assert_numbers(&found["etcd"], &SUMMARY);
+        assert_numbers(&found, &["cpu_ratio", "throughput_ratio", "p99_ratio"]);
+    }
+}
+
+#[test]
+fn dns() {
+    let found = bench(&["dns", "--seconds", "1", "--rounds", "1", "--clients", "2", "--services", "100"]);
+    assert_numbers(&found["dns"], &SUMMARY);
+    assert_eq!(found["dns"]["errors"], 0, "{found}");
+}
+
+#[test]
+fn api_and_watch() {
+    let cluster = Cluster::start(16543, &["--members", "1", "--nodes", "0"]);
+    let config = cluster.kubeconfig().display().to_string();
+    let words = ["api", "--kubeconfig", &config, "--seconds", "1", "--rounds", "1"];
+    let found = bench(&[&words[..], &["--clients", "4", "--objects", "10", "--watchers", "4"]].concat());
+    let operations = ["create", "get", "list", "page", "update", "patch", "status-patch", "apply", "mixed"];
+    for operation in operations {
+        assert_numbers(&found[operation], &SUMMARY);
+        assert_numbers(&found[operation], &["resident_bytes", "clients", "size"]);
+        assert_eq!(found[operation]["errors"], 0, "{operation}: {found}");
+    }
+    let shared = ["--http", "2", "--connections", "2", "--operation", "create,watch", "--watchers", "4"];
+    let shared = bench(&[&words[..], &shared].concat());
+    assert_eq!((&shared["create"]["errors"], &shared["create"]["http"]), (&0.into(), &2.into()), "{shared}");
+    for watch in [&found["watch"], &shared["watch"]] {
+        assert_numbers(watch, &SUMMARY);
+        assert_numbers(watch, &["resident_per_watcher_bytes"]);
+        let seen = (&watch["operations"], &watch["errors"]);
+        assert_eq!(seen, (&80.into(), &0.into()), "every watcher saw every change: {watch}");
+    }
+}
+
+#[test]
+fn failover() {
+    let found = bench(&["failover", "--kills", "1", "--writers", "4", "--api-port", "16643"]);
+    assert_numbers(&found, &["kills", "acknowledged", "lost", "events", "events_missed", "events_twice"]);
+    assert_numbers(&found, &["gap_ms_median", "gap_ms_longest"]);
+    assert_eq!((&found["lost"], &found["events_in_order"]), (&0.into(), &true.into()), "{found}");
+}
+
+#[test]
+fn state() {
+    let found = bench(&["state", "--objects", "1000", "--api-port", "16743"]);
+    let memory = ["resident_empty_bytes", "resident_bytes_per_object", "resident_after_restart_bytes_per_object"];
+    assert_numbers(&found, &memory);
+    assert_numbers(&found, &["objects", "written_per_logged_byte", "disk_per_logged_byte", "restart_to_ready_ms"]);
+    assert_eq!(found["objects"], 1000, "{found}");
+}
+
+#[test]
+fn schedule() {
+    let found = bench(&["schedule", "--case", "PreemptionAsync", "--percent", "1", "--api-port", "16843"]);
+    let case = &found["PreemptionAsync"];
+    assert_eq!([&case["nodes"], &case["pods"], &case["upstream_threshold"]], [50, 50, 160]);
+    for phase in ["creation", "binding"] {
+        assert_numbers(&case[phase], &["pods_per_second", "cpu_us_per_pod"]);
+    }
+    assert!(case["decisions"]["p99_us"].as_u64() > Some(0), "{case}");
+}
+
+#[test]
+fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let start = |port: &str| {
+        let mut command = Command::new(rutter());
+        command.args(["bench", "failover", "--kills", "100", "--api-port", port]).current_dir(dir.path());
+        command.stderr(Stdio::piped()).spawn().expect("rutter runs")
+    };
+    let assert_fails = |child: Child, phrase: &str| {
+        let error = text(&child.wait_with_output().expect("rutter ends").stderr);
+        assert!(error.contains(phrase), "{error}");
+        assert_eq!(std::fs::read_dir(dir.path()).expect("reads").count(), 0);
+    };
+    assert_fails(start("65535"), "is not in 1024..=65000");
+    let taken = TcpListener::bind("127.0.0.1:16644").expect("a free port");
+    assert_fails(start("16643"), "choose another --api-port");
+    drop(taken);
+    let running = start("16643");
+    eventually("the first member listens", || TcpStream::connect("127.0.0.1:16644").ok());
+    kill(Pid::from_raw(running.id().cast_signed()), Signal::SIGINT).expect("it runs");
+    assert_fails(running, "interrupted");
+}

@@ -1,0 +1,52 @@
+//! Injects a bug and searches for the first seed that detects it.
+use crate::evidence::log::Violation;
+use crate::run::{Capture, Run, run_scenario};
+use crate::scenario::Scenario;
+use crate::scenario::file::ScenarioFile;
+use crate::sweep::for_each_seed;
+use crate::world::watchdog::run_watched;
+use api::injected_bugs::{Bug, inject};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+/// The first seed that failed, and its first violation.
+#[derive(Clone, Debug)]
+pub struct Detection {
+    pub seed: u64,
+    pub violation: Violation,
+}
+
+/// The scenario in which to search for `bug`. Bugs of the log are searched for without nodes.
+#[must_use]
+pub fn scenario_for(bug: Bug) -> ScenarioFile {
+    let text = match bug {
+        Bug::SkipsSync | Bug::ForgetsVotes | Bug::FoldsTwice | Bug::TrustsUnfinishedCheckpoints | Bug::ReadsLocally => {
+            "nodes 0\nfor 10s"
+        }
+        Bug::AcknowledgesBeforeFlush => include_str!("../scenarios/log-power-loss.txt"),
+        _ => "",
+    };
+    let mut settings = ScenarioFile::read(text).expect("the built-in scenarios are valid");
+    // An unmet expectation does not count as a detection.
+    settings.expect_nothing();
+    settings
+}
+
+/// Runs at most `count` seeds, starting at `from`, and returns the first that fails.
+#[must_use]
+pub fn find(bug: Option<Bug>, settings: &ScenarioFile, from: u64, count: u64, threads: usize) -> Option<Detection> {
+    let failures = Mutex::new(BTreeMap::new());
+    for_each_seed(from, count, threads, &|seed| {
+        let scenario = Scenario::drawn(seed, settings);
+        let run = run_watched(seed, move || {
+            inject(bug);
+            run_scenario(&scenario, Capture::default())
+        });
+        let violation = run.unwrap_or_else(|stuck| Run::stuck(&stuck)).violations.into_iter().next();
+        let mut failures = failures.lock().unwrap_or_else(PoisonError::into_inner);
+        failures.extend(violation.map(|violation| (seed, violation)));
+        failures.is_empty()
+    });
+    let (seed, violation) = failures.into_inner().unwrap_or_else(PoisonError::into_inner).pop_first()?;
+    Some(Detection { seed, violation })
+}

@@ -1,0 +1,135 @@
+#!/usr/bin/env python3
+"""Runs the suites in sequence against one cluster and prints a summary. A suite prints `ok STEP` and `not ok STEP`; a step that is
+listed in expected.tsv may fail, and must be removed from it once it passes. Standard library only."""
+import argparse
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+WORK = Path(os.environ["COMPAT_WORK"])
+PYTHON = str(WORK / "venv/bin/python")
+SUITES = {
+    "kubectl": [sys.executable, str(HERE / "transcripts/run.py")],
+    "kubectl-more": [sys.executable, str(HERE / "transcripts/more.py")],
+    "helm": [sys.executable, str(HERE / "helm/run.py")],
+    "python": [PYTHON, str(HERE / "python/client.py")],
+    "kopf": [PYTHON, str(HERE / "python/operator_suite.py")],
+    "schedulers": [PYTHON, str(HERE / "python/schedulers.py")],
+    "node": ["node", str(HERE / "node/run.mjs")],
+    "kube-rs": [str(WORK / "kube-rs/debug/compat-kube-rs")],
+    "application": [sys.executable, str(HERE / "application/run.py")],
+}
+# Timeouts in seconds.
+SUITE_TIMEOUT = 300 + int(os.environ.get("OUTAGE_SECONDS", "0"))
+START_TIMEOUT = 60
+
+
+class Cluster:
+    """A temporary cluster with one member and one node, or the existing cluster of --kubeconfig."""
+
+    def __init__(self, arguments):
+        self.up = None
+        self.kubeconfig = arguments.kubeconfig
+        if self.kubeconfig:
+            return
+        self.rutter = os.environ["RUTTER"]
+        self.home = tempfile.TemporaryDirectory(prefix="rutter-compat-")
+        self.dir = Path(self.home.name) / "cluster"
+        self.output = Path(self.home.name) / "output"
+        line = [self.rutter, "up", "--dir", str(self.dir), "--members", "1", "--api-port", str(arguments.port)]
+        with self.output.open("w") as out:
+            self.up = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=out, stderr=out)
+        self.kubeconfig = str(self.dir / "kubeconfig")
+        end = time.monotonic() + START_TIMEOUT
+        while "The cluster is up" not in self.output.read_text():
+            if self.up.poll() is not None or time.monotonic() > end:
+                output = self.output.read_text()
+                self.stop()
+                sys.exit(f"the cluster does not start: {output}")
+            time.sleep(0.2)
+
+    def stop(self):
+        """Stops the temporary cluster and removes its pods and data."""
+        if self.up:
+            self.up.send_signal(signal.SIGINT)
+            self.up.wait()
+            subprocess.run([self.rutter, "purge", "--dir", str(self.dir)], check=False, stdout=subprocess.DEVNULL)
+            self.home.cleanup()
+
+
+def expected():
+    """{(suite, step): reason}"""
+    rows = (line.split("\t") for line in (HERE / "expected.tsv").read_text().splitlines() if line and not line.startswith("#"))
+    return {(suite, step): reason for suite, step, reason in rows}
+
+
+def run(name, kubeconfig, known):
+    """Runs a suite and relays its output. Returns [(step, "ok" | "failed" | "expected" | "unexpected" | "skipped")]."""
+    environment = os.environ | {"KUBECONFIG": kubeconfig, "PYTHONUNBUFFERED": "1", "PYTHONDONTWRITEBYTECODE": "1"}
+    line = ["timeout", str(SUITE_TIMEOUT), *SUITES[name]]
+    process = subprocess.Popen(line, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                               text=True, errors="replace")
+    steps = []
+    for line in process.stdout:
+        line = line.rstrip("\n")
+        if line.startswith("SKIPPED "):
+            steps.append((line.removeprefix("SKIPPED "), "skipped"))
+        fine = line.startswith("ok ")
+        if not fine and not line.startswith("not ok "):
+            print(line, flush=True)
+            continue
+        step = line.removeprefix("not ").removeprefix("ok ")
+        reason = known.get((name, step))
+        outcome = ("unexpected" if fine else "expected") if reason else ("ok" if fine else "failed")
+        steps.append((step, outcome))
+        mark = {"expected": f" # expected: {reason}", "unexpected": " # passes: remove it from expected.tsv"}.get(outcome, "")
+        print(line + mark, flush=True)
+    code = process.wait()
+    if code not in (0, 1) or (code == 1 and not any(outcome in ("failed", "expected") for _, outcome in steps)):
+        print(f"not ok the suite itself\n#   it exited with {code}")
+        steps.append(("the suite itself", "failed"))
+    return steps
+
+
+def main():
+    """Runs the named suites, or all of them."""
+    parser = argparse.ArgumentParser(prog="tools/scripts/compat", description="Stock clients against a cluster.")
+    parser.add_argument("suites", nargs="*", metavar="SUITE", help=", ".join(SUITES))
+    parser.add_argument("--json", metavar="FILE", help="write the results to FILE (- for standard output)")
+    parser.add_argument("--kubeconfig", help="use this existing cluster instead of starting one")
+    parser.add_argument("--port", type=int, default=23443, help="API port of the temporary cluster")
+    arguments = parser.parse_args()
+    unknown = set(arguments.suites) - set(SUITES)
+    if unknown:
+        parser.error(f"no suite {', '.join(sorted(unknown))}")
+    cluster, known, results = Cluster(arguments), expected(), {}
+    try:
+        for name in arguments.suites or SUITES:
+            print(f"== {name}", flush=True)
+            began = time.monotonic()
+            steps = run(name, cluster.kubeconfig, known)
+            results[name] = {"seconds": round(time.monotonic() - began, 1), "steps": [{"step": step, "outcome": outcome} for step, outcome in steps]}
+    finally:
+        cluster.stop()
+    print("== summary")
+    bad = 0
+    for name, result in results.items():
+        counts = {outcome: sum(step["outcome"] == outcome for step in result["steps"]) for outcome in ("ok", "failed", "expected", "unexpected", "skipped")}
+        result |= counts
+        bad += counts["failed"] + counts["unexpected"] + (not result["steps"])
+        text = ", ".join(f"{count} {outcome}" for outcome, count in counts.items() if count or outcome == "ok")
+        print(f"{name}: {text} ({result['seconds']:.0f} s)")
+    if arguments.json == "-":
+        print(json.dumps(results))
+    elif arguments.json:
+        Path(arguments.json).write_text(json.dumps(results, indent=1))
+    sys.exit(1 if bad else 0)
+
+
+main()

@@ -1,0 +1,18 @@
+//! The fuzz targets. Each takes untrusted bytes and panics if an invariant is violated. The API server's tests also use
+//! them to replay `tools/fuzz/corpus`.
+mod body;
+mod patch;
+mod request;
+mod selector;
+mod word;
+
+/// Each target's name, as used by `tools/scripts/fuzz` and the corpus folders, and its function.
+pub const TARGETS: [(&str, fn(&[u8])); 7] = [
+    ("json", body::json),
+    ("yaml", body::yaml),
+    ("protobuf", body::protobuf),
+    ("patch", patch::run),
+    ("selector", selector::run),
+    ("request", request::run),
+    ("word", word::run),
+];
