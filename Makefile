@@ -19,7 +19,7 @@ help:          ## list the targets
 build:
 	@tools/scripts/install build
 	@echo "building rutter (the first time takes several minutes on two cores)"
-	@cargo build --locked -p rutter-cli --features api/injected-bugs
+	@cargo build --locked -p rutter-cli --features model/injected-bugs
 
 release:
 	@tools/scripts/install build

@@ -22,10 +22,11 @@ mod tests;
 
 use crate::kind::Kind;
 use crate::kinds;
-use crate::revision::Millis;
 use crate::status::Status;
 use crate::user::UserInfo;
-use request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plugin};
+use model::object::reader::ObjectReader;
+use model::revision::Millis;
+use request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use serde_json::Value;
 use std::sync::LazyLock;
 

@@ -1,5 +1,5 @@
 //! A point in the cluster's history, as given after `/asof/` in a URL or to `rutter asof`.
-use crate::revision::Millis;
+use model::revision::Millis;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AsOf {

@@ -1,8 +1,8 @@
 //! Builds the Events that controllers record and `kubectl describe` shows. A repeated event increases the count of the
 //! existing Event. Names are derived from the content, so a replay produces the same writes.
-use crate::object::Object;
-use crate::object::key::Key;
-use crate::revision::Millis;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// Returns the fields of `object` that an Event refers to, without decoding the object.
@@ -68,9 +68,9 @@ impl KubernetesEvent<'_> {
 #[cfg(test)]
 mod tests {
     use super::KubernetesEvent;
-    use crate::object::facet::Facet;
-    use crate::object::{Body, Uid};
-    use crate::revision::{Millis, Revision};
+    use model::object::facet::Facet;
+    use model::object::{Body, Uid};
+    use model::revision::{Millis, Revision};
     use serde_json::json;
 
     #[test]

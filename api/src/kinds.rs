@@ -110,8 +110,8 @@ pub mod storage {
 }
 
 use crate::kind::Kind;
-use crate::object::facet::Facet;
-use crate::object::{Body, BodyError};
+use model::object::facet::Facet;
+use model::object::{Body, BodyError};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -274,5 +274,7 @@ pub fn body(resource: &str, object: &Value) -> Result<Body, BodyError> {
 
 #[cfg(test)]
 mod binding_tests;
+#[cfg(test)]
+mod facet_tests;
 #[cfg(test)]
 mod tests;

@@ -1,40 +1,32 @@
-//! The Kubernetes API as data and pure functions: objects, kinds, validation, admission, patches, codecs, and the
-//! commands and records of the log. This crate uses no clock, random numbers or I/O.
+//! The Kubernetes API as data and pure functions: objects, kinds, validation, admission, patches and codecs.
+//! This crate uses no clock, random numbers or I/O.
 pub mod admission;
 pub mod as_of;
 pub mod audit;
 pub mod authorization;
 pub mod codec;
-pub mod command;
-pub mod decision;
 pub mod event_recorder;
 pub mod flow_control;
 pub mod format;
-pub mod injected_bugs;
 pub mod jsonpath;
 pub mod kind;
 pub mod kinds;
-pub mod limits;
-pub mod object;
 pub mod openapi;
 pub mod parts;
 pub mod patch;
 pub mod quantity;
 pub mod quota;
 pub mod rbac;
-pub mod record;
-pub mod reserved_names;
-pub mod revision;
 pub mod scheduling;
 pub mod schema;
 pub mod selector;
 pub mod server_side_apply;
 pub mod status;
 pub mod table;
+pub mod typed;
 pub mod unimplemented;
 pub mod unstructured;
 pub mod usage;
 pub mod user;
 pub mod validation;
 pub mod volume_binding;
-pub mod watch_event;

@@ -1,10 +1,10 @@
 //! The ConfigMap `kube-system/parts`, which turns each interchangeable part on or off, or names another implementation.
-use crate::object::Object;
-use crate::object::key::Key;
 use crate::unstructured::text;
 use crate::validation::checks::members;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::object::Object;
+use model::object::key::Key;
 use serde_json::{Map, Value, json};
 use std::fmt;
 use std::str::FromStr;

@@ -7,10 +7,10 @@ pub mod scope;
 mod tests;
 mod usage;
 
-use crate::command::{Change, Condition, Write};
 use crate::kinds::core::pod::resources::{add, amounts};
-use crate::object::Object;
 use crate::quantity::{Amounts, Quantity};
+use model::command::{Change, Condition, Write};
+use model::object::Object;
 use scope::Scope;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;

@@ -1,9 +1,9 @@
 //! Parses label and field selectors, from query strings and LabelSelector objects. Matching reads an object's facet and
 //! does not decode its JSON.
-use crate::object::facet::Facet;
-use crate::object::key::Key;
 use crate::status::Status;
 use crate::validation::names;
+use model::object::facet::Facet;
+use model::object::key::Key;
 use serde_json::Value;
 
 /// Requirements that must all match. An empty list selects everything.

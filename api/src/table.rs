@@ -5,8 +5,8 @@ pub mod column;
 use crate::jsonpath;
 use crate::kind::Kind;
 use crate::kinds;
-use crate::revision::Millis;
 use column::Column;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// Returns the `columnDefinitions` of a Table.

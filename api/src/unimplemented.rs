@@ -6,7 +6,7 @@
 //! feature.
 use crate::kind::Kind;
 use crate::kinds;
-use crate::validation::path;
+use model::field_path;
 use serde_json::Value;
 use std::sync::LazyLock;
 
@@ -65,7 +65,10 @@ fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<S
 fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<String> {
     if field.is_empty() {
         if let Some(members) = value.as_object().filter(|_| !values.is_empty()) {
-            return values.split(',').find(|name| members.contains_key(*name)).map(|name| path::member(path, name));
+            return values
+                .split(',')
+                .find(|name| members.contains_key(*name))
+                .map(|name| field_path::member(path, name));
         }
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let named = if values.is_empty() { is_set(value) } else { values.split(',').any(|named| named == text) };
@@ -73,11 +76,11 @@ fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<Stri
     }
     let (name, rest) = field.split_once('.').unwrap_or((field, ""));
     let Some(list) = name.strip_suffix("[]") else {
-        return find_use(value.get(name)?, rest, values, &path::member(path, name));
+        return find_use(value.get(name)?, rest, values, &field_path::member(path, name));
     };
-    let here = path::member(path, list);
+    let here = field_path::member(path, list);
     let items = value.get(list)?.as_array()?;
-    items.iter().enumerate().find_map(|(at, item)| find_use(item, rest, values, &path::item(&here, at)))
+    items.iter().enumerate().find_map(|(at, item)| find_use(item, rest, values, &field_path::item(&here, at)))
 }
 
 fn is_set(value: &Value) -> bool {

@@ -7,7 +7,6 @@ pub(crate) mod ip;
 pub(crate) mod labels;
 pub(crate) mod metadata;
 pub mod names;
-pub(crate) mod path;
 pub(crate) mod resources;
 
 use crate::kind::Kind;

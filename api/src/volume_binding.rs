@@ -6,13 +6,13 @@
 pub mod local_path;
 pub mod objects;
 
-use crate::admission::request::ObjectReader;
-use crate::command::{Change, Condition, Write};
 use crate::kinds::core::pod::references::{VolumeClaim, volume_claims};
-use crate::object::Object;
-use crate::object::key::Key;
-use crate::revision::Millis;
 use crate::unstructured::set;
+use model::command::{Change, Condition, Write};
+use model::object::Object;
+use model::object::key::Key;
+use model::object::reader::ObjectReader;
+use model::revision::Millis;
 use objects::{CLAIMS, CLASSES, Claim, Class, SELECTED_NODE, VOLUMES, Volume};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Property tests of selectors: random requirements are formatted, parsed, and matched against random labels.
-use api::object::key::Key;
 use api::selector::{FieldSelector, LabelSelector};
+use model::object::key::Key;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -14,8 +14,8 @@ use api::admission::{
     storage_object_in_use_protection, taint_nodes_by_condition,
 };
 use api::authorization::AuthorizationAttributes;
-use api::revision::Millis;
 use api::status::Status;
+use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 

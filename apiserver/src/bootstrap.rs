@@ -6,13 +6,13 @@ use crate::read::consistency;
 use crate::request::resource::MODIFIED;
 use crate::server::ApiServer;
 use crate::write::submit;
-use api::command::{Change, Condition, Write};
 use api::kinds::core::service::allocation::NETWORK;
-use api::object::key::Key;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, GROUP, bootstrap_policy};
 use api::status::Status;
 use api::user::{ADMINISTRATORS, UserInfo};
 use hyper::{HeaderMap, Method};
+use model::command::{Change, Condition, Write};
+use model::object::key::Key;
 use serde_json::{Value, json};
 use store::view::View;
 

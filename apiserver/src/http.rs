@@ -12,7 +12,6 @@ use crate::limits::{
     SHUTDOWN_MAX, STREAMS_MAX,
 };
 use crate::server::ApiServer;
-use api::limits::REQUEST_BYTES_MAX;
 use api::status::Status;
 use api::user::UserInfo;
 use arc_swap::ArcSwap;
@@ -24,6 +23,7 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{ACCEPT_ENCODING, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, HeaderValue, VARY};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use model::limits::REQUEST_BYTES_MAX;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;

@@ -13,14 +13,14 @@ use crate::read::watch::encoded_events::EncodedEventCache;
 use crate::streams::nodes::Nodes;
 use api::kinds::apiextensions::custom_resource_definition::names;
 use api::kinds::registry::KindRegistry;
-use api::object::Object;
-use api::object::key::Key;
 use api::parts::{self, Choice, Part};
-use api::revision::Revision;
 use api::status::Status;
 use bytes::Bytes;
 use consensus::Member;
 use dashmap::DashMap;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Revision;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
@@ -277,7 +277,7 @@ fn fingerprint(view: &View, parts: Option<&Arc<Object>>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::command::{Change, Command, CommandId, Condition, Write};
+    use model::command::{Change, Command, CommandId, Condition, Write};
     use serde_json::json;
 
     #[tokio::test]
@@ -287,7 +287,7 @@ mod tests {
         let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
             "metadata": {"name": "boats.rutter.dev"}});
         let body = api::kinds::body(DEFINITIONS, &definition).expect("a body");
-        let key = api::object::key::Key::new(DEFINITIONS, "", "boats.rutter.dev");
+        let key = model::object::key::Key::new(DEFINITIONS, "", "boats.rutter.dev");
         let writes = vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }];
         let (actor, agent, note) = ("test".into(), "test".into(), "".into());
         let (cause, read, id) = (Revision(0), Revision(0), CommandId(1));

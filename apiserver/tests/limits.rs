@@ -3,7 +3,7 @@
 
 use crate::serve;
 use crate::serve::{ask, standalone};
-use api::limits::JSON_DEPTH_MAX;
+use model::limits::JSON_DEPTH_MAX;
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";

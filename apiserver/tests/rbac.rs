@@ -447,10 +447,10 @@ async fn without_any_roles_the_masters_may_do_everything() {
 mod compiled {
     //! After any sequence of changes, the indexed authorizer agrees with one that reads every object for each decision.
     use super::*;
-    use api::command::{Change, Command, CommandId, Condition, Write};
-    use api::object::key::Key;
     use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
-    use api::revision::Revision;
+    use model::command::{Change, Command, CommandId, Condition, Write};
+    use model::object::key::Key;
+    use model::revision::Revision;
     use proptest::prelude::*;
     use store::view::View;
 

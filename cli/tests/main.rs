@@ -16,7 +16,6 @@ mod helm;
 mod hosts;
 mod ingress;
 mod invalid_input;
-mod kind_names;
 #[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/kubeconfig.rs"]
 mod kubeconfig;

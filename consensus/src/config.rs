@@ -3,7 +3,7 @@ use crate::limits::{
     ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE, RETENTION_BYTES, RETENTION_INTERVAL, SNAPSHOT_CHUNK_BYTES,
     SNAPSHOT_ENTRIES,
 };
-use api::injected_bugs::{self, Bug};
+use model::injected_bugs::{self, Bug};
 use std::time::Duration;
 
 /// Limits how much of the log is kept. A whole segment is deleted when either limit requires it.

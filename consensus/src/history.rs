@@ -5,10 +5,10 @@ pub(crate) mod entries;
 use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
 use crate::read_index::Unavailable;
 use crate::state::{Health, MemberState};
-use api::command::Command;
-use api::revision::{Millis, Revision};
-use api::watch_event::WatchEvent;
 use futures::future::{Either, select};
+use model::command::Command;
+use model::revision::{Millis, Revision};
+use model::watch_event::WatchEvent;
 use std::pin::pin;
 use std::sync::Arc;
 use store::history::History;
@@ -257,8 +257,8 @@ mod tests {
     use super::*;
     use crate::limits::REBUILDS_MAX;
     use crate::member::standalone::StandaloneMember;
-    use api::command::{Change, Command, CommandId, Condition, Write};
     use futures::FutureExt as _;
+    use model::command::{Change, Command, CommandId, Condition, Write};
     use serde_json::json;
 
     fn member_with_two_objects() -> Arc<MemberState> {
@@ -266,8 +266,8 @@ mod tests {
         let shared = MemberState::standalone(standalone.history());
         for name in ["a", "b"] {
             let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "n"}});
-            let body = api::kinds::body("configmaps", &object).expect("a body");
-            let key = api::object::key::Key::new("configmaps", "n", name);
+            let body = model::object::Body::new(&object, Default::default()).expect("a body");
+            let key = model::object::key::Key::new("configmaps", "n", name);
             let writes = vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }];
             let (actor, agent, note) = ("test".into(), "test".into(), "".into());
             let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));

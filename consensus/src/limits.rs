@@ -3,8 +3,8 @@ use std::time::Duration;
 
 /// Commands that wait for the submit task; more are refused as unavailable.
 pub(crate) const QUEUE_COMMANDS_MAX: usize = 65_536;
-/// Bytes of one command, so that its entry stays under `api::limits::ENTRY_BYTES_MAX`.
-pub(crate) const COMMAND_BYTES_MAX: usize = api::limits::ENTRY_BYTES_MAX - 64 * 1024;
+/// Bytes of one command, so that its entry stays under `model::limits::ENTRY_BYTES_MAX`.
+pub(crate) const COMMAND_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX - 64 * 1024;
 /// Bytes of commands put into one entry, unless one command alone is larger.
 pub(crate) const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A batch of at least this many bytes is large. The next batch is sent without waiting for a large one.

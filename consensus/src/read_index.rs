@@ -5,7 +5,7 @@ use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
 use crate::rpc::codec::{Request, Response};
 use crate::state::MemberState;
-use api::injected_bugs::{Bug, injected};
+use model::injected_bugs::{Bug, injected};
 use openraft::ReadPolicy;
 use openraft_rt::WatchReceiver;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use crate::raft::state_machine::{Raft, SnapshotStore};
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::rebuild::{io_error, save_base, state_at};
 use crate::state::MemberState;
-use api::revision::Millis;
+use model::revision::Millis;
 use openraft_rt::WatchReceiver as _;
 use std::io;
 use std::sync::Arc;

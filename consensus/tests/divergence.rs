@@ -1,9 +1,9 @@
 //! A diverged member stops, reports the reason, and does not serve after a restart.
 
 use crate::net::{Network, Setup, done, leader, put};
-use api::command::Condition;
-use api::injected_bugs::Bug;
 use consensus::{Health, Member, StartError, Tuning};
+use model::command::Condition;
+use model::injected_bugs::Bug;
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 

@@ -1,9 +1,9 @@
 //! Three members in one process: agreement, forwarding, retries, kills, partitions, restarts, membership, bad bytes.
 
 use crate::net::{Network, done, leader, put};
-use api::command::{Condition, Outcome, Refusal};
 use bytes::Bytes;
 use consensus::{Health, Member, SubmitError};
+use model::command::{Condition, Outcome, Refusal};
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 use store::watch::WatchFilter;
@@ -285,7 +285,7 @@ async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
     let (term, index) = (member.leading().expect("it leads"), member.view().index());
     let create = |id, name| put(id, name, "x", Condition::Absent);
     let mut huge = create(4, "c");
-    huge.note = "x".repeat(api::limits::ENTRY_BYTES_MAX).into();
+    huge.note = "x".repeat(model::limits::ENTRY_BYTES_MAX).into();
     let commands = vec![create(1, "a"), create(2, "a"), create(3, "b"), huge, create(5, "d")];
     let results = member.submit_all_as_leader(term, commands).await;
     let applied: Vec<bool> = results.iter().map(|result| matches!(result, Ok(Outcome::Done { .. }))).collect();

@@ -2,9 +2,9 @@
 //! lost.
 
 use crate::net::{Network, Setup, done, put};
-use api::command::Condition;
-use api::revision::Revision;
 use consensus::{Checkpoint, CheckpointStore, Health, Member, RetentionPolicy, Tuning};
+use model::command::Condition;
+use model::revision::Revision;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,12 +5,12 @@ use crate::error::ControlError;
 use crate::kubeconfig::{certificate, kubeconfig};
 use crate::limits::{ADMINISTRATORS_MAX, KUBECONFIG_LEFT_MIN, KUBECONFIG_POLL, SETUP_RETRY_PAUSE};
 use crate::stop::Stop;
-use api::revision::Millis;
 use api::user::ADMINISTRATORS;
 use apiserver::bootstrap::has_administrators;
 use consensus::{Member, MemberInfo};
 use link::authority::{Authority, CertificateSubject, Identity};
 use link::renewal::expires;
+use model::revision::Millis;
 use std::net::SocketAddr;
 use std::sync::Arc;
 

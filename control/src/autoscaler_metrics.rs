@@ -2,14 +2,14 @@
 //! autoscaler's controller decides on them.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::stop::Stop;
-use api::command::{Command, CommandId, Outcome};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use api::object::Uid;
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
 use apiserver::handlers::metrics_source::MetricsSource;
 use consensus::Member;
 use controllers::horizontal_pod_autoscaler::Query;
+use model::command::{Command, CommandId, Outcome};
+use model::object::Uid;
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

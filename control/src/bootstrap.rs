@@ -3,12 +3,12 @@
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
-use api::command::{Change, Command, CommandId, Condition, Write};
-use api::object::key::Key;
-use api::revision::Revision;
 use apiserver::server::ApiServer;
 use consensus::Member;
 use controllers::service_load_balancer::ports::LINK_PORTS;
+use model::command::{Change, Command, CommandId, Condition, Write};
+use model::object::key::Key;
+use model::revision::Revision;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

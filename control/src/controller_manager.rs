@@ -8,12 +8,12 @@ mod work_queue;
 
 use crate::limits::{CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, RESTART_PAUSE};
 use crate::stop::Stop;
-use api::command::{Command, CommandId, Outcome};
-use api::decision::ProposedCommand;
-use api::injected_bugs::{Bug, injected};
-use api::revision::{Millis, Revision};
 use consensus::{Member, Watch};
 use futures::FutureExt;
+use model::command::{Command, CommandId, Outcome};
+use model::decision::ProposedCommand;
+use model::injected_bugs::{Bug, injected};
+use model::revision::{Millis, Revision};
 use reconciler::Reconciler;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -3,9 +3,6 @@
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
 use api::authorization::AuthorizationAttributes;
-use api::command::{Change, Command, CommandId, Condition, Write};
-use api::object::Object;
-use api::revision::Millis;
 use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use base64::Engine as _;
@@ -13,6 +10,9 @@ use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
 use link::authority::Authority;
 use link::csr_signers::{CertificateRequest, Signer};
+use model::command::{Change, Command, CommandId, Condition, Write};
+use model::object::Object;
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::{ResourceSubset, View};
@@ -180,7 +180,7 @@ fn add_condition(request: &mut Value, (kind, reason, message): (&str, &str, &str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::revision::Revision;
+    use model::revision::Revision;
 
     /// A request for `CN=system:node:n9, O=system:nodes` over a P-256 key.
     const NODE: &str = include_str!("../tests/node.csr");
@@ -197,7 +197,7 @@ mod tests {
         let api = ApiServer::new(apiserver::state::ServerConfig::new(member.clone()));
         apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
         let body = api::kinds::body(REQUESTS, value).expect("a body");
-        let key = api::object::key::Key::new(REQUESTS, "", "r");
+        let key = model::object::key::Key::new(REQUESTS, "", "r");
         let writes = vec![Write { key: key.clone(), condition: Condition::Absent, change: Change::Put(body) }];
         let (actor, agent, note) = ("test".into(), "test".into(), "".into());
         let (id, cause, read) = (CommandId(rt::unique()), Revision(0), Revision(0));

@@ -269,7 +269,7 @@ impl Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::revision::Millis;
+    use model::revision::Millis;
     use std::os::unix::fs::PermissionsExt;
 
     fn identity() -> MemberIdentity {

@@ -9,7 +9,6 @@ use crate::limits::{HEALTH_POLL, KEPT_SEGMENTS_MIN, SEGMENT_BYTES_MIN, TRANSFER_
 use crate::operator::Operator;
 use crate::wait_for_release;
 use crate::wiring::{MemberParts, WiredMember, wire};
-use api::revision::Millis;
 use apiserver::http::{Server, ServerIdentity};
 use apiserver::server::ApiServer;
 use consensus::{Health, Member, MemberInfo, Tuning};
@@ -19,6 +18,7 @@ use link::error::LinkError;
 use link::quic::Endpoint;
 use link::stateless_reset::ResetSecret;
 use link::token::{Role, Token};
+use model::revision::Millis;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use store::disk::DiskError;

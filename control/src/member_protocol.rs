@@ -1,6 +1,6 @@
 //! Requests and responses between members, other than Raft's. Each request has its own stream.
-use api::usage::{TimedSample, UsageSubject};
 use link::message::NodeStream;
+use model::usage::{TimedSample, UsageSubject};
 use serde::{Deserialize, Serialize};
 
 /// The first message of a stream between members.

@@ -13,9 +13,7 @@ use crate::member_protocol::{
 };
 use crate::peers::Peers;
 use crate::submit::Actor;
-use api::command::Refusal;
 use api::parts::Part;
-use api::revision::{Millis, Revision};
 use api::status::Status;
 use apiserver::handlers::operator::{Operation, OperationOutput, explained_pod};
 use bytes::Bytes;
@@ -24,6 +22,8 @@ use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, stream};
 use link::limits::TOKEN_MAX;
 use link::token::Role;
+use model::command::Refusal;
+use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use store::log::frame::Kind;
 use store::replay::{CommandLine, Line, LineResult};

@@ -2,10 +2,10 @@
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{RESTART_PAUSE, SETUP_RETRY_PAUSE};
 use crate::submit::{self, Actor};
-use api::command::{Change, Condition, Outcome, Write};
 use api::parts::{self, Choice, Part};
 use api::unstructured::set;
 use consensus::Member;
+use model::command::{Change, Condition, Outcome, Write};
 use store::view::View;
 
 /// Turns the parts off. Retries until a majority has committed the change.

@@ -1,7 +1,7 @@
 //! Submits writes of the member itself and of nodes. Controllers submit through `controller_manager`.
-use api::command::{Command, CommandId, Outcome, Write};
-use api::revision::Revision;
 use consensus::{Member, SubmitError};
+use model::command::{Command, CommandId, Outcome, Write};
+use model::revision::Revision;
 
 /// The user and the program that the log records for a command.
 #[derive(Clone, Copy, Debug)]

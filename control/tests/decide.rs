@@ -1,14 +1,14 @@
 //! The leader's loop with a toy controller on a member that stands alone: what happens becomes decisions, decisions become commands.
-use api::command::{Change, Command, CommandId, Condition, Outcome, Write};
-use api::decision::Decision;
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
-use api::watch_event::WatchEvent;
 use consensus::Member;
 use control::controller_manager;
 use control::controller_manager::reconciler::Reconciler;
 use control::stop::Stop;
 use controllers::framework::controller::Controller;
+use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
+use model::decision::Decision;
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
+use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::time::Duration;
 use store::context::Context;

@@ -1,9 +1,5 @@
 //! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness and misbehaving
 //! nodes.
-use api::command::{Change, Command, CommandId, Condition, Write};
-use api::object::key::Key as ObjectKey;
-use api::revision::{Millis, Revision};
-use api::usage::{Sample, Usage, UsageReport, UsageSubject};
 use api::user::AGENT;
 use apiserver::authentication::signer::Signer;
 use apiserver::handlers::metrics_source::MetricsSource as _;
@@ -18,6 +14,10 @@ use link::message::{FromNode, NodeStream, RenewalRequest, RenewalResponse, Strea
 use link::peer::Peer;
 use link::renewal::node_is_due;
 use link::session::{Receiver, Sender, Session};
+use model::command::{Change, Command, CommandId, Condition, Write};
+use model::object::key::Key as ObjectKey;
+use model::revision::{Millis, Revision};
+use model::usage::{Sample, Usage, UsageReport, UsageSubject};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -4,10 +4,10 @@
 //! address and the list of members.
 use crate::framework::controller::Controller;
 use crate::framework::writes::create;
-use api::decision::Decision;
 use api::kinds::core::service_account::{DEFAULT, default_account};
-use api::object::key::Key;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
 use store::context::Context;
 use store::view::View;

@@ -3,12 +3,12 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::{REQUEST_ANSWERED_MILLIS, REQUEST_OPEN_MILLIS, SWEEP_COMMANDS};
-use api::decision::Decision;
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{list, text};
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Millis;
+use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
 

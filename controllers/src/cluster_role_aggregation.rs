@@ -2,13 +2,13 @@
 //! (upstream: `clusterroleaggregation`).
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
-use api::decision::Decision;
-use api::object::Object;
-use api::object::key::Key;
 use api::rbac::CLUSTER_ROLES;
 use api::rbac::aggregation::{selectors, union};
 use api::unstructured::{list, set};
-use api::watch_event::WatchEvent;
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::watch_event::WatchEvent;
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;

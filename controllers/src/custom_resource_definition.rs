@@ -6,13 +6,13 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
-use api::decision::Decision;
 use api::kinds::apiextensions::custom_resource_definition::FINALIZER;
 use api::kinds::apiextensions::custom_resource_definition::names::{self, AcceptedNames};
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::Millis;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Millis;
+use model::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;

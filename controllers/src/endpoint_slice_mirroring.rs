@@ -5,12 +5,12 @@ use crate::framework::owner_references::{controlled, controller_key, controller_
 use crate::framework::pods::generate_name;
 use crate::framework::writes::{create, remove, replace};
 use crate::limits::ENDPOINTS_ADDRESSES;
-use api::decision::Decision;
-use api::object::Object;
-use api::object::key::Key;
 use api::unstructured::{at, list, number, text};
-use api::watch_event::WatchEvent;
 use core::net::IpAddr;
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;

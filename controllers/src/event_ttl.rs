@@ -2,12 +2,12 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::{EVENT_KEPT_MILLIS, EVENT_SWEEP_MILLIS, SWEEP_COMMANDS, SWEEP_WRITES};
-use api::decision::Decision;
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::text;
-use api::watch_event::WatchEvent;
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Millis;
+use model::watch_event::WatchEvent;
 use store::context::Context;
 use store::view::View;
 

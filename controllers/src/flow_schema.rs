@@ -1,12 +1,12 @@
 //! Sets the condition `Dangling` of each FlowSchema, which is true if its PriorityLevelConfiguration is missing.
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
-use api::decision::Decision;
 use api::flow_control::{LEVELS, SCHEMAS};
 use api::kinds::conditions::{StatusCondition, put};
-use api::object::key::Key;
 use api::unstructured::text;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
 

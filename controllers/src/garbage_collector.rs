@@ -7,15 +7,15 @@ use crate::framework::owner_lookup::{self, OwnerLookup};
 use crate::framework::owner_references::without_owners;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
-use api::command::{Change, Write};
-use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
-use api::injected_bugs::{Bug, injected};
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{list, set, text};
-use api::watch_event::{EventType, WatchEvent};
+use model::command::{Change, Write};
+use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Millis;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::sync::Arc;
 use store::context::Context;
@@ -161,7 +161,7 @@ fn invalid_namespace(view: &View, value: &Value, reference: &Value, now: Millis)
 /// Returns the same write with `blockOwnerDeletion: false` on all owner references.
 fn unblocked(object: &Object, write: &Write) -> Option<Write> {
     let Change::Put(body) = &write.change else { return Some(write.clone()) };
-    let mut value: Value = api::codec::json::value(&body.text)?;
+    let mut value: Value = model::json::value(&body.text)?;
     let mut owners = list(&value, "/metadata/ownerReferences").to_vec();
     for owner in &mut owners {
         owner["blockOwnerDeletion"] = false.into();

@@ -10,11 +10,11 @@ mod reconcile;
 mod target;
 
 use crate::framework::controller::Controller;
-use api::decision::Decision;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use api::object::key::Key;
 use api::unstructured::text;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 pub use query::Query;
 use store::context::Context;
 use store::view::View;

@@ -22,10 +22,10 @@ use crate::framework::owner_references::{adoptable, controller_key, controller_r
 use crate::framework::pods::Pod;
 use crate::framework::retry_rejected;
 use crate::framework::writes::{drop_finalizer, replace};
-use api::decision::Decision;
-use api::object::Object;
-use api::object::key::Key;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 use pods::{TRACKING, tracked};
 use std::sync::Arc;
 use store::context::Context;

@@ -5,13 +5,13 @@
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::writes::{create, remove, replace};
-use api::decision::Decision;
 use api::event_recorder::{KubernetesEvent, reference};
-use api::injected_bugs::{Bug, injected};
-use api::object::key::Key;
-use api::object::{Object, raw};
 use api::unstructured::set;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
+use model::object::key::Key;
+use model::object::{Object, raw};
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::json;
 use std::collections::BTreeSet;
 use store::context::Context;

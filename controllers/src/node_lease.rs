@@ -4,9 +4,9 @@
 //! stale `renewTime` would make the node look dead.
 use crate::framework::controller::Controller;
 use crate::framework::writes::create;
-use api::decision::Decision;
-use api::object::key::Key;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::json;
 use store::context::Context;
 use store::view::View;

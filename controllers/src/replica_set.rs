@@ -9,18 +9,18 @@ use crate::framework::quota::allowed_count;
 use crate::framework::writes::{begin_deletion, replace};
 use crate::framework::{binds, events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
-use api::command::Write;
-use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
-use api::injected_bugs::{Bug, injected};
 use api::kinds::conditions::{self, StatusCondition, put};
-use api::object::Object;
-use api::object::key::Key;
-use api::record::write_size;
-use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{at, list, number, set, unset};
-use api::watch_event::WatchEvent;
+use model::command::Write;
+use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
+use model::object::Object;
+use model::object::key::Key;
+use model::record::write_size;
+use model::revision::Millis;
+use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -83,7 +83,7 @@ impl SetKind {
                 let sets = states.into_iter().flatten().filter_map(|pod| controller_key(pod, self.kind, self.resource));
                 let mut keys: Vec<Key> = sets.collect();
                 keys.dedup();
-                if event.event_type != api::watch_event::EventType::Deleted && self.may_be_adopted(view, object) {
+                if event.event_type != model::watch_event::EventType::Deleted && self.may_be_adopted(view, object) {
                     keys.push(object.key.clone());
                 }
                 keys

@@ -5,10 +5,10 @@
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
-use api::decision::Decision;
-use api::object::key::Key;
 use api::quota::{Quota, RESOURCE, set_status};
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
 

@@ -5,12 +5,12 @@
 //! from the ConfigMap `kube-system/cluster-ca`.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{create, replace};
-use api::decision::Decision;
 use api::kinds::core::service_account::{AUTHORITY, DEFAULT, ROOT_CA, default_account, root_ca};
-use api::object::Object;
-use api::object::key::Key;
 use api::unstructured::{set, text};
-use api::watch_event::WatchEvent;
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::watch_event::WatchEvent;
 use serde_json::json;
 use std::sync::Arc;
 use store::context::Context;

@@ -2,11 +2,11 @@
 //! the tokens, because it has the signing key.
 use crate::framework::controller::Controller;
 use crate::framework::writes::begin_deletion;
-use api::decision::Decision;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
-use api::object::Object;
-use api::object::key::Key;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
 

@@ -6,12 +6,12 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::drop_finalizer;
 use api::admission::storage_object_in_use_protection::{CLAIM, VOLUME};
-use api::decision::Decision;
 use api::kinds::core::pod::references::volume_claims;
-use api::object::Object;
-use api::object::key::Key;
 use api::unstructured::{list, text};
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
 

@@ -2,13 +2,13 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::SWEEP_COMMANDS;
-use api::decision::Decision;
-use api::object::Object;
-use api::object::key::Key;
-use api::reserved_names::JOIN_TOKEN_PREFIX;
-use api::revision::Millis;
 use api::unstructured::text;
-use api::watch_event::{EventType, WatchEvent};
+use model::decision::Decision;
+use model::object::Object;
+use model::object::key::Key;
+use model::reserved_names::JOIN_TOKEN_PREFIX;
+use model::revision::Millis;
+use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
 

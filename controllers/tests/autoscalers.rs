@@ -1,9 +1,9 @@
 //! HorizontalPodAutoscalers, from samples to replicas. Each pod requests 100 millicores, and the usual target is 50 %.
 use crate::cluster::{Cluster, all, condition, deployment, replica_set, stateful_set};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use api::object::key::Key;
-use api::usage::{Sample, TimedSample, Usage};
 use controllers::horizontal_pod_autoscaler::Query;
+use model::object::key::Key;
+use model::usage::{Sample, TimedSample, Usage};
 use serde_json::{Value, json};
 use store::context::Context;
 
@@ -124,7 +124,7 @@ fn replicas_follow_usage_beyond_the_tolerance_and_missing_pods_count_against_a_c
 fn the_cpu_usage_of_a_starting_pod_does_not_count() {
     for (ready, changed_after, expected) in [("True", 0, 4), ("False", 0, 2), ("True", 5_000, 2)] {
         let mut web = Scaled::new(2, json!({}));
-        let (pod, changed) = (web.0.active("default").remove(0), api::revision::Millis(web.0.now.0 + changed_after));
+        let (pod, changed) = (web.0.active("default").remove(0), model::revision::Millis(web.0.now.0 + changed_after));
         web.0.update("pods", "default", pod["metadata"]["name"].as_str().expect("a name"), |pod| {
             pod["status"]["conditions"] =
                 json!([{"type": "Ready", "status": ready, "lastTransitionTime": changed.rfc3339()}]);

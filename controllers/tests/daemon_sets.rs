@@ -253,7 +253,7 @@ fn one_decision_makes_250_pods_and_the_next_goes_on() {
     let mut cluster = with(260, |_| {});
     let view = cluster.view();
     let controller = cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
-    let key = api::object::key::Key::new(SETS, "default", "d");
+    let key = model::object::key::Key::new(SETS, "default", "d");
     let decision = controller.decision(Context { view: &view, now: cluster.now }, &key);
     let made = decision.commands.iter().flat_map(|draft| &draft.writes).filter(|write| &*write.key.resource == "pods");
     assert_eq!(made.count(), 250);
@@ -271,8 +271,8 @@ fn heartbeats_of_nodes_wake_nobody() {
         let (view, time) = (cluster.view(), cluster.now);
         let object = view.get("nodes", "", "n1").cloned().expect("the node");
         let revision = object.revision;
-        let event = api::watch_event::WatchEvent {
-            event_type: api::watch_event::EventType::Modified,
+        let event = model::watch_event::WatchEvent {
+            event_type: model::watch_event::EventType::Modified,
             revision,
             time,
             object,

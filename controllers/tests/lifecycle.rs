@@ -1,7 +1,7 @@
 //! Tests of object lifecycles: namespaces, garbage collection, unreachable nodes and expiry.
 
 use crate::cluster::{Cluster, condition, deployment, namespace, node, pod, replica_set};
-use api::object::key::Key;
+use model::object::key::Key;
 use serde_json::{Value, json};
 
 const DEPLOYMENTS: &str = "deployments.apps";
@@ -438,7 +438,7 @@ fn a_bootstrap_token_is_deleted_when_it_expires() {
         ("bootstrap-token-later0", "bootstrap.kubernetes.io/token", 120),
         ("bootstrap-token-other0", "Opaque", 60),
     ] {
-        let at = api::revision::Millis(cluster.now.0 + expires * 1_000).rfc3339();
+        let at = model::revision::Millis(cluster.now.0 + expires * 1_000).rfc3339();
         cluster.create(
             "secrets",
             json!({"apiVersion": "v1", "kind": "Secret", "type": kind, "metadata": {"name": name, "namespace": "kube-system"},

@@ -1,11 +1,11 @@
 //! Tests of the built-in load balancer.
 use crate::cluster::{Cluster, condition, namespace, node, pod};
-use api::decision::Decision;
 use api::kinds::core::service::allocation::{self, PORTS};
-use api::object::key::Key;
 use api::unstructured::{list, text};
 use controllers::service_load_balancer::CONDITION;
 use controllers::service_load_balancer::ports::LINK_PORTS;
+use model::decision::Decision;
+use model::object::key::Key;
 use serde_json::{Value, json};
 use store::context::Context;
 

@@ -1,8 +1,8 @@
 //! Claims and volumes: the controllers, and the binding that the scheduler computes with `api::volume_binding`.
 use crate::cluster::{self, Cluster};
-use api::command::Outcome;
 use api::volume_binding::objects::{CLAIMS, CLASSES, SELECTED_NODE, VOLUMES};
 use api::volume_binding::{Binding, Blocked, PodVolumes, Taken};
+use model::command::Outcome;
 use serde_json::{Value, json};
 
 /// A cluster with two nodes, in which no pod gets a node by itself.

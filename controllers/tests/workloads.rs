@@ -295,33 +295,33 @@ fn no_command_is_larger_than_the_log_takes() {
     cluster.create("replicasets.apps", set);
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 24);
-    let bytes = |writes: &[api::command::Write]| -> usize {
-        let body = |write: &api::command::Write| match &write.change {
-            api::command::Change::Put(body) => body.text.len(),
-            api::command::Change::Delete => 0,
+    let bytes = |writes: &[model::command::Write]| -> usize {
+        let body = |write: &model::command::Write| match &write.change {
+            model::command::Change::Put(body) => body.text.len(),
+            model::command::Change::Delete => 0,
         };
         writes.iter().map(body).sum()
     };
     // The pods are running, so deleting one rewrites it with a `deletionTimestamp`.
     let (view, now) = (cluster.view(), cluster.now);
-    let decide = |name: &str, key: &api::object::key::Key, view: &store::view::View| {
+    let decide = |name: &str, key: &model::object::key::Key, view: &store::view::View| {
         let controller = cluster::all().iter().find(|controller| controller.name == name).expect("a controller");
         (controller.decide)(Context { view, now }, key)
     };
     assert!(
-        decide("replica_set", &api::object::key::Key::new("replicasets.apps", "default", "large"), &view)
+        decide("replica_set", &model::object::key::Key::new("replicasets.apps", "default", "large"), &view)
             .commands
             .is_empty()
     );
     cluster.update("replicasets.apps", "default", "large", |set| set["spec"]["replicas"] = 0.into());
     let view = cluster.view();
-    let shed = decide("replica_set", &api::object::key::Key::new("replicasets.apps", "default", "large"), &view);
-    assert!(shed.commands.iter().all(|draft| bytes(&draft.writes) < api::limits::ENTRY_BYTES_MAX / 2));
+    let shed = decide("replica_set", &model::object::key::Key::new("replicasets.apps", "default", "large"), &view);
+    assert!(shed.commands.iter().all(|draft| bytes(&draft.writes) < model::limits::ENTRY_BYTES_MAX / 2));
     cluster.delete("namespaces", "", "default", "");
-    let swept = decide("namespace", &api::object::key::Key::new("namespaces", "", "default"), &cluster.view());
+    let swept = decide("namespace", &model::object::key::Key::new("namespaces", "", "default"), &cluster.view());
     assert!(
         swept.commands.len() > 2
-            && swept.commands.iter().all(|draft| bytes(&draft.writes) < api::limits::ENTRY_BYTES_MAX / 2)
+            && swept.commands.iter().all(|draft| bytes(&draft.writes) < model::limits::ENTRY_BYTES_MAX / 2)
     );
     cluster.settle();
     assert!(cluster.active("default").is_empty());
@@ -330,13 +330,13 @@ fn no_command_is_larger_than_the_log_takes() {
 /// Returns the ReplicaSet `written` as one decision of `controller` would leave it.
 fn decided(cluster: &Cluster, controller: &str, resource: &str, name: &str, written: &str) -> Value {
     let controller = cluster::all().iter().find(|found| found.name == controller).expect("a controller");
-    let key = api::object::key::Key::new(resource, "default", name);
+    let key = model::object::key::Key::new(resource, "default", name);
     let decision = (controller.decide)(Context { view: &cluster.view(), now: cluster.now }, &key);
     let writes = decision.commands.iter().flat_map(|draft| &draft.writes);
     let put = writes.filter(|write| &*write.key.name == written && &*write.key.resource == SETS);
     let body = put.filter_map(|write| match &write.change {
-        api::command::Change::Put(body) => Some(api::codec::json::value(&body.text).expect("an object")),
-        api::command::Change::Delete => None,
+        model::command::Change::Put(body) => Some(model::json::value(&body.text).expect("an object")),
+        model::command::Change::Delete => None,
     });
     body.last().unwrap_or_else(|| cluster.get(SETS, "default", written).expect("the set"))
 }

@@ -11,8 +11,8 @@ use crate::pod::terms::{AffinityTerm, PodSelector, SpreadConstraint, TermKind, T
 use crate::pod::{PodInfo, is_index_label};
 use crate::profile::{Plugin, Profile};
 use crate::topology::{Counted, NodeRules, Query};
-use api::object::Object;
 use api::selector::LabelSelector;
+use model::object::Object;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::View;

@@ -22,12 +22,12 @@ mod profile;
 mod schedule_one;
 mod topology;
 
-use api::decision::Decision;
-use api::object::key::Key;
-use api::watch_event::WatchEvent;
 pub use cache::Cache;
 use decision::{Pass, Search};
 use explanation::Explanation;
+use model::decision::Decision;
+use model::object::key::Key;
+use model::watch_event::WatchEvent;
 use store::context::Context;
 
 /// The scheduler's name in the log.

@@ -15,15 +15,15 @@ pub const BACKLOG_PODS: u64 = 1_000;
 /// Node visits after which a decision starts no further class of pods. Each class counts all of its nodes once.
 pub const NODE_VISITS_MAX: usize = 10_000;
 /// Encoded bytes of the writes in one command: half of a log entry.
-pub const COMMAND_BYTES_MAX: usize = api::limits::ENTRY_BYTES_MAX / 2;
+pub const COMMAND_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX / 2;
 /// Encoded bytes of one pod's victims and their Events. The rest of the command is left for the pod and the budgets.
 pub const VICTIM_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
 /// Bytes that each victim counts beside its own, for its new fields and its Event. This also limits the number of writes.
 pub const VICTIM_OVERHEAD_BYTES: usize = 4_096;
 /// Bytes of a pod that the scheduler binds or preempts. Its writes make a pod larger.
-pub const POD_BYTES_MAX: usize = api::limits::OBJECT_BYTES_MAX - 1_024;
+pub const POD_BYTES_MAX: usize = model::limits::OBJECT_BYTES_MAX - 1_024;
 /// PersistentVolumeClaims of one pod. Each adds up to two writes to the pod's binding.
-pub const CLAIMS_MAX: usize = api::limits::COMMAND_WRITES_MAX / 4;
+pub const CLAIMS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 4;
 
 /// The shortest pause, in milliseconds, before a pod's message is written again when only its counts have changed.
 pub const MESSAGE_MILLIS: u64 = 10_000;

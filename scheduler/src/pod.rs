@@ -10,10 +10,10 @@ use crate::id::Id;
 use api::kinds::core::pod::conditions::POD_SCHEDULED;
 use api::kinds::core::pod::references::volume_claims;
 use api::kinds::scheduling::pod_group;
-use api::object::key::Key;
-use api::object::{Object, raw};
-use api::revision::Millis;
 use excerpt::Excerpt;
+use model::object::key::Key;
+use model::object::{Object, raw};
+use model::revision::Millis;
 use std::sync::Arc;
 use template::{Template, Templates};
 

@@ -5,8 +5,8 @@ use crate::id::Id;
 use crate::pod::PodInfo;
 use crate::pod::template::Template;
 use crate::pod::terms::{Namespaces, NodeAffinity, PodSelector, SpreadConstraint, TopologyKey};
-use api::injected_bugs::{Bug, injected};
 use api::scheduling::{Taint, UNSCHEDULABLE, tolerated};
+use model::injected_bugs::{Bug, injected};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) struct NodeRules {
 impl NodeRules {
     pub(crate) fn of(pod: &PodInfo) -> Self {
         let json = &*pod.pending.node_affinity;
-        let affinity = (!json.is_empty()).then(|| api::codec::json::value(json)).flatten().map(NodeAffinity::read);
+        let affinity = (!json.is_empty()).then(|| model::json::value(json)).flatten().map(NodeAffinity::read);
         Self {
             id: Id::of([&pod.template.id.bytes(), json]),
             template: pod.template.clone(),

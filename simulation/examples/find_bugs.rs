@@ -1,6 +1,6 @@
 //! Injects each bug in turn and prints the seed that finds it, as rows for `docs/simulation.md`. Optional arguments: the
 //! number of seeds to try, and names of bugs.
-use api::injected_bugs::Bug;
+use model::injected_bugs::Bug;
 use simulation::ScenarioFile;
 use simulation::find_bug::{find, scenario_for};
 

@@ -5,7 +5,7 @@ use crate::scenario::Scenario;
 use crate::scenario::file::ScenarioFile;
 use crate::sweep::for_each_seed;
 use crate::world::watchdog::run_watched;
-use api::injected_bugs::{Bug, inject};
+use model::injected_bugs::{Bug, inject};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 

@@ -18,8 +18,8 @@ use crate::world::log_capture::{self, CaptureMode};
 use crate::world::trace::{Node, Trace};
 use crate::world::watchdog::Stuck;
 use crate::world::{Step, World};
-use api::command::{Change, Command, Entry};
 use consensus::Logged;
+use model::command::{Change, Command, Entry};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -246,7 +246,7 @@ async fn recover_cluster(harness: &Harness, mut worker: WorkloadClient, nodes: u
     };
     let converged = until(CONVERGE_MAX, converged).await;
     // A backup may contain pods that fit nowhere. The scheduler delays the last update of their message.
-    let unbound = |pod: &Arc<api::object::Object>| pod.facet.field("spec.nodeName").is_none_or(str::is_empty);
+    let unbound = |pod: &Arc<model::object::Object>| pod.facet.field("spec.nodeName").is_none_or(str::is_empty);
     if harness.view().is_some_and(|view| view.list("pods", None).any(unbound)) {
         rt::sleep(2 * Duration::from_millis(scheduler::limits::MESSAGE_MILLIS)).await;
     }
@@ -310,7 +310,7 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
     let Some(leader) = harness.leader() else { return vec!["no member leads any more".into()] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
     let describe = |entry: Entry| {
-        let keys = |writes: &[api::command::Write]| {
+        let keys = |writes: &[model::command::Write]| {
             writes.iter().map(|write| write.key.to_string()).collect::<Vec<_>>().join(" ")
         };
         let commands = entry.commands;
@@ -387,9 +387,9 @@ fn schedule_faults(harness: &Harness, scenario: &Scenario) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::command::{CommandId, Condition, Write};
-    use api::object::key::Key;
-    use api::revision::Revision;
+    use model::command::{CommandId, Condition, Write};
+    use model::object::key::Key;
+    use model::revision::Revision;
 
     #[test]
     fn only_events_that_end_are_no_noise() {

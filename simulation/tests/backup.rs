@@ -1,6 +1,6 @@
 //! Runs that start from a backup, with a complete log and with one that retention has shortened. The invariants also
 //! detect errors in such runs.
-use api::watch_event::EventType;
+use model::watch_event::EventType;
 use simulation::adapters::disk::Files;
 use simulation::invariants;
 use simulation::{Backup, Run, Scenario, ScenarioFile, in_fresh_thread};

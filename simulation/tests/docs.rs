@@ -24,7 +24,7 @@ fn every_part_has_its_row() {
     }
     let works = workloads::ALL.iter().map(|work| (work.name, work.description));
     let properties = invariants::ALL.iter().map(|invariant| (invariant.name, invariant.description));
-    let bugs = api::injected_bugs::Bug::ALL.iter().map(|bug| (bug.name(), bug.description()));
+    let bugs = model::injected_bugs::Bug::ALL.iter().map(|bug| (bug.name(), bug.description()));
     for (name, says) in works.chain(properties).chain(bugs) {
         assert!(
             page.contains(&format!("\n| {name} | {says} |")),

@@ -1,5 +1,5 @@
 //! The simulator finds injected bugs.
-use api::injected_bugs::Bug;
+use model::injected_bugs::Bug;
 use simulation::find_bug::{find, scenario_for};
 
 /// The number of seeds to try. The seed that finds a bug shifts when the code changes.

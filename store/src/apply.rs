@@ -2,13 +2,13 @@
 //! writes objects, so that every later version replays an old log to the same bytes. It reads no clock, random number
 //! or disk.
 use crate::state::{State, StoredOutcome};
-use api::command::{Change, Command, CommandId, Condition, Entry, Outcome, Refusal, Write};
-use api::injected_bugs::{Bug, injected};
-use api::object::{Object, Uid};
-use api::record::{self, RecordError};
-use api::revision::Millis;
-use api::watch_event::{EventType, WatchEvent};
 use bytes::Bytes;
+use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Refusal, Write};
+use model::injected_bugs::{Bug, injected};
+use model::object::{Object, Uid};
+use model::record::{self, RecordError};
+use model::revision::Millis;
+use model::watch_event::{EventType, WatchEvent};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use crate::log::frame::ChainHash;
 use crate::log_replay::HistoryError;
 use crate::snapshot::{self, SnapshotError};
 use crate::state::State;
-use api::revision::Revision;
+use model::revision::Revision;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 

@@ -8,10 +8,10 @@ use crate::limits::{CHECKPOINT_BATCH_BYTES, CHECKPOINT_CACHE_BYTES, CHECKPOINT_O
 use crate::log::frame::ChainHash;
 use crate::state::State;
 use crate::view::StateHash;
-use api::command::CommandId;
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
+use model::command::CommandId;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
 use rocksdb::{BlockBasedOptions, Cache, DB, Direction, IteratorMode, LogLevel, Options, WriteBatch, WriteOptions};
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The input of a decision by a controller or the scheduler.
 use crate::view::View;
-use api::revision::Millis;
+use model::revision::Millis;
 
 /// Everything that a decision may depend on, apart from its key.
 #[derive(Clone, Copy, Debug)]

@@ -1,12 +1,12 @@
 //! Encodes objects and outcomes for snapshots and checkpoints. Numbers are little endian, and a length precedes each
 //! part. The decoder checks every length. A change here requires a new version of both formats.
 use crate::state::StoredOutcome;
-use api::command::Refusal;
-use api::object::key::Key;
-use api::object::{Object, Uid};
-use api::record;
-use api::revision::{Millis, Revision};
 use bytes::Bytes;
+use model::command::Refusal;
+use model::object::key::Key;
+use model::object::{Object, Uid};
+use model::record;
+use model::revision::{Millis, Revision};
 
 /// The bytes cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +87,7 @@ pub(crate) fn object(parts: &mut Decoder<'_>) -> Result<Object, Malformed> {
         return Err(Malformed);
     }
     let facet = record::decode_facet(parts.part()?).map_err(|_| Malformed)?.into();
-    Ok(Object { hash: api::object::hash(&key, &bytes), key, uid, created, revision, bytes, hole, facet })
+    Ok(Object { hash: model::object::hash(&key, &bytes), key, uid, created, revision, bytes, hole, facet })
 }
 
 pub(crate) fn put_outcome(out: &mut Vec<u8>, kept: &StoredOutcome) {

@@ -9,9 +9,9 @@ use crate::log_replay::{HistoryError, LogReplay};
 use crate::state::State;
 use crate::timeline::Timeline;
 use crate::view::View;
-use api::command::{Command, Outcome};
-use api::revision::{Millis, Revision};
-use api::watch_event::WatchEvent;
+use model::command::{Command, Outcome};
+use model::revision::{Millis, Revision};
+use model::watch_event::WatchEvent;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

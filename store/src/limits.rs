@@ -5,7 +5,7 @@ pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 /// Bytes of recent entries kept in memory, for followers and watchers that lag a little.
 pub const LOG_CACHE_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes of one frame's payload: an entry, plus space for the data that consensus adds.
-pub const FRAME_BYTES_MAX: usize = api::limits::ENTRY_BYTES_MAX + 1024 * 1024;
+pub const FRAME_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX + 1024 * 1024;
 /// Bytes of a vote.
 pub const VOTE_BYTES_MAX: usize = 1024;
 /// Segments whose offsets are kept in memory: 4 bytes an entry.
@@ -21,7 +21,7 @@ pub const WATCH_BATCH_BYTES: usize = 1024 * 1024;
 /// Topics from which each publication removes expired events.
 pub const TOPICS_SWEPT: usize = 4;
 /// Bytes of one block of a snapshot: the largest object, its facet, and a full block before it.
-pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 2 * api::limits::ENTRY_BYTES_MAX;
+pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 2 * model::limits::ENTRY_BYTES_MAX;
 /// Entries between two states that are cached for reads of the past.
 pub const CACHED_STATE_INTERVAL: u64 = 16;
 /// Bytes of the metadata of a base snapshot.

@@ -6,8 +6,8 @@ use crate::log::error::LogError;
 use crate::log::frame::{ChainHash, Frame, Position};
 use crate::log::index::{Offsets, Segment, WriteBatch};
 use crate::log::reader::Reader;
-use api::injected_bugs::{Bug, injected};
-use api::revision::Millis;
+use model::injected_bugs::{Bug, injected};
+use model::revision::Millis;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 

@@ -7,10 +7,10 @@ use crate::log::frame::{ChainHash, Frame};
 use crate::log::reader::Reader;
 use crate::snapshot::SnapshotError;
 use crate::state::State;
-use api::command::{Command, Outcome};
-use api::record::RecordError;
-use api::revision::Revision;
-use api::watch_event::WatchEvent;
+use model::command::{Command, Outcome};
+use model::record::RecordError;
+use model::revision::Revision;
+use model::watch_event::WatchEvent;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

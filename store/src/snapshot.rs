@@ -8,8 +8,8 @@ use crate::limits::SNAPSHOT_BLOCK_BYTES_MAX;
 use crate::log::frame::ChainHash;
 use crate::state::State;
 use crate::view::StateHash;
-use api::command::CommandId;
-use api::revision::{Millis, Revision};
+use model::command::CommandId;
+use model::revision::{Millis, Revision};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
@@ -140,7 +140,7 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
     read_items(input, objects, &mut |parts| {
         let object = encoding::object(parts)?;
         let key = state.shared(&object.key);
-        state.insert(Arc::new(api::object::Object { key, ..object }), None);
+        state.insert(Arc::new(model::object::Object { key, ..object }), None);
         Ok(())
     })?;
     if state.view.all().count() as u64 != objects {

@@ -1,12 +1,12 @@
 //! The state that log entries change: the newest view, and the outcomes that are stored for retries. One writer owns
 //! it, and readers get its views.
 use crate::view::{INDEXED_FIELDS, ResourceObjects, View, map_key};
-use api::command::{CommandId, Refusal};
-use api::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
-use api::object::facet::Owner;
-use api::object::key::Key;
-use api::object::{Object, Uid};
-use api::revision::{Millis, Revision};
+use model::command::{CommandId, Refusal};
+use model::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
+use model::object::facet::Owner;
+use model::object::key::Key;
+use model::object::{Object, Uid};
+use model::revision::{Millis, Revision};
 use std::cmp::Ordering;
 use std::sync::Arc;
 

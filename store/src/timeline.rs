@@ -2,7 +2,7 @@
 //! outcomes after a start.
 use crate::limits::TIMELINE_MINUTES;
 use crate::state::State;
-use api::revision::{Millis, Revision};
+use model::revision::{Millis, Revision};
 use std::collections::VecDeque;
 
 /// The last revision of each minute that had an entry, oldest first.
@@ -52,7 +52,7 @@ impl Timeline {
 mod tests {
     use super::*;
     use crate::state::StoredOutcome;
-    use api::command::CommandId;
+    use model::command::CommandId;
 
     fn enter(state: &mut State, minute: u64, revision: u64) {
         state.view.time = Millis(minute * MINUTE_MS + 30_000);

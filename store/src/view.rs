@@ -1,9 +1,9 @@
 //! `View` holds all objects at one revision. It is immutable, cloned in O(1) and read without locks.
-use api::object::key::Key;
-use api::object::{Object, Uid};
-use api::revision::{Millis, Revision};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use model::object::key::Key;
+use model::object::{Object, Uid};
+use model::revision::{Millis, Revision};
 use std::ops::Bound;
 use std::sync::{Arc, LazyLock};
 
@@ -215,7 +215,7 @@ impl View {
     /// Recomputes the hash from all objects. It equals `hash` unless memory or code is faulty.
     #[must_use]
     pub fn rehash(&self) -> StateHash {
-        StateHash(self.all().map(|object| api::object::hash(&object.key, &object.bytes)).fold(0, u128::wrapping_add))
+        StateHash(self.all().map(|object| model::object::hash(&object.key, &object.bytes)).fold(0, u128::wrapping_add))
     }
 
     /// Sets the position of a restored view.
@@ -230,7 +230,7 @@ impl View {
 }
 
 /// Admission plug-ins read objects through this interface.
-impl api::admission::request::ObjectReader for View {
+impl model::object::reader::ObjectReader for View {
     fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Arc<Object>> {
         self.get(resource, namespace, name).cloned()
     }

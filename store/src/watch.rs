@@ -2,10 +2,10 @@
 //! event costs time only for matching topics. A slow watcher is only a cursor and never blocks the writer.
 use crate::limits::{RING_BYTES_MAX, RING_EVENTS_MAX, TOPICS_SWEPT, WATCH_BATCH_BYTES};
 use crate::sync::{AtomicU64, Mutex, MutexGuard};
-use api::injected_bugs::{Bug, injected};
-use api::object::Object;
-use api::revision::Revision;
-use api::watch_event::WatchEvent;
+use model::injected_bugs::{Bug, injected};
+use model::object::Object;
+use model::revision::Revision;
+use model::watch_event::WatchEvent;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
@@ -335,7 +335,7 @@ impl Watcher {
             had < WATCH_BATCH_BYTES
         };
         let events: Vec<_> = state.ring.after(self.cursor).take(max.max(1)).take_while(fits).cloned().collect();
-        let newest = if cfg!(weakened) {
+        let newest = if cfg!(feature = "weakened") {
             drop(state);
             let later = Revision(self.shared.newest.load(Ordering::Acquire));
             state = lock(&self.topic.state);

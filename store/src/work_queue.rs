@@ -60,7 +60,7 @@ impl<T> WorkQueue<T> {
     fn poll(&self, context: &mut Context<'_>) -> Poll<Vec<T>> {
         let mut inner = self.lock();
         if inner.waiting.is_empty() && !inner.closed {
-            if cfg!(weakened) {
+            if cfg!(feature = "weakened") {
                 // An item that arrives here wakes no worker. The loom test must find this bug.
                 drop(inner);
                 inner = self.lock();

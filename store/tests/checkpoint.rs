@@ -2,9 +2,9 @@
 #![cfg(feature = "disk")]
 mod random_log;
 
-use api::object::Object;
-use api::revision::Revision;
-use api::watch_event::EventType;
+use model::object::Object;
+use model::revision::Revision;
+use model::watch_event::EventType;
 use proptest::prelude::*;
 use std::path::Path;
 use std::sync::Arc;
@@ -72,18 +72,18 @@ fn many(count: u64, index: u64) -> State {
         "data": {"text": "x".repeat(900), "at": index}})
     };
     let writes = |range: std::ops::Range<u64>| {
-        let write = |n: u64| api::command::Write {
-            key: api::object::key::Key::new("configmaps", "default", &n.to_string()),
-            condition: api::command::Condition::Absent,
-            change: api::command::Change::Put(
-                api::object::Body::new(&value(n), api::object::facet::Facet::default()).expect("a body"),
+        let write = |n: u64| model::command::Write {
+            key: model::object::key::Key::new("configmaps", "default", &n.to_string()),
+            condition: model::command::Condition::Absent,
+            change: model::command::Change::Put(
+                model::object::Body::new(&value(n), model::object::facet::Facet::default()).expect("a body"),
             ),
         };
         range.map(write).collect()
     };
     for (index, first) in (index..).zip((0..count).step_by(1_000)) {
-        let command = api::command::Command {
-            id: api::command::CommandId(u128::from(index)),
+        let command = model::command::Command {
+            id: model::command::CommandId(u128::from(index)),
             actor: "a".into(),
             agent: "t".into(),
             cause: Revision(0),
@@ -91,7 +91,7 @@ fn many(count: u64, index: u64) -> State {
             note: "".into(),
             writes: writes(first..count.min(first + 1_000)),
         };
-        let entry = api::command::Entry { time: api::revision::Millis(1), epoch: 1, commands: vec![command] };
+        let entry = model::command::Entry { time: model::revision::Millis(1), epoch: 1, commands: vec![command] };
         let events = apply(&mut state, index, &entry).events;
         assert!(events.iter().all(|event| event.event_type == EventType::Added));
     }

@@ -1,10 +1,10 @@
 //! Logs written by earlier versions, kept for ever: each must replay to the revision, the state hash and the hash chain that it had
 //! when it was written. A file here is never written again; a new version of the record, the frame or the segment adds one.
-use api::command::{Change, Command, CommandId, Condition, Entry, Write};
-use api::object::Body;
-use api::object::key::Key;
-use api::record;
-use api::revision::{Millis, Revision};
+use model::command::{Change, Command, CommandId, Condition, Entry, Write};
+use model::object::Body;
+use model::object::key::Key;
+use model::record;
+use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,13 +1,12 @@
 //! Checks every interleaving of the writer and the readers of `store::publish`. With `--cfg weakened` a reader
 //! decrements its count without release ordering, and a model must fail. tools/scripts/loom runs it.
-#![cfg(loom)]
 
 #[path = "../src/publish/latest.rs"]
 mod latest;
 
 use latest::Latest;
 use loom::sync::Arc;
-#[cfg(not(weakened))]
+#[cfg(not(feature = "weakened"))]
 use loom::sync::atomic::{AtomicUsize, Ordering};
 use loom::thread;
 
@@ -35,7 +34,7 @@ fn readers_get_whole_values_that_never_go_back() {
 }
 
 #[test]
-#[cfg(not(weakened))]
+#[cfg(not(feature = "weakened"))]
 fn nobody_sees_a_value_before_it_is_published() {
     let mut model = loom::model::Builder::new();
     // Two preemptions let the writer reuse a slot between a reader's load and its increment.
@@ -61,7 +60,7 @@ fn nobody_sees_a_value_before_it_is_published() {
 }
 
 #[test]
-#[cfg(not(weakened))]
+#[cfg(not(feature = "weakened"))]
 fn two_readers_and_a_writer() {
     let mut model = loom::model::Builder::new();
     model.preemption_bound = Some(3);
@@ -82,7 +81,7 @@ fn two_readers_and_a_writer() {
 }
 
 #[test]
-#[cfg(not(weakened))]
+#[cfg(not(feature = "weakened"))]
 fn what_was_published_before_a_signal_is_seen_after_it() {
     loom::model(|| {
         let latest = Arc::new(Latest::new(Value(Arc::new(0))));

@@ -1,14 +1,13 @@
 //! Checks every interleaving of the publisher and a watcher. With `--cfg weakened` the watcher reads the newest
 //! revision after the ring, and the model must fail. tools/scripts/loom runs it.
-#![cfg(loom)]
 
 mod sleeper;
 
-use api::object::Uid;
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
-use api::watch_event::{EventType, WatchEvent};
 use loom::thread;
+use model::object::Uid;
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
+use model::watch_event::{EventType, WatchEvent};
 use sleeper::wait_for;
 use std::sync::Arc;
 use store::watch::{Hub, WatchFilter};

@@ -2,10 +2,10 @@
 //! unchanged.
 mod random_log;
 
-use api::command::{Entry, Outcome};
-use api::object::{Object, Uid};
-use api::revision::{Millis, Revision};
-use api::watch_event::{EventType, WatchEvent};
+use model::command::{Entry, Outcome};
+use model::object::{Object, Uid};
+use model::revision::{Millis, Revision};
+use model::watch_event::{EventType, WatchEvent};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -284,23 +284,23 @@ fn history_goes_no_further_back_than_it_can_and_says_so() {
     let entries: Vec<Entry> = (0..400)
         .map(|n| {
             let value = serde_json::json!({"apiVersion": "v1", "kind": "X", "metadata": {"name": "x"}, "n": n});
-            let body = api::object::Body::new(&value, api::object::facet::Facet::default()).expect("a body");
-            let (key, change) = (api::object::key::Key::new("xs", "", "x"), api::command::Change::Put(body));
-            let condition = if n == 0 { api::command::Condition::Absent } else { api::command::Condition::Exists };
-            let command = api::command::Command {
-                id: api::command::CommandId(n),
+            let body = model::object::Body::new(&value, model::object::facet::Facet::default()).expect("a body");
+            let (key, change) = (model::object::key::Key::new("xs", "", "x"), model::command::Change::Put(body));
+            let condition = if n == 0 { model::command::Condition::Absent } else { model::command::Condition::Exists };
+            let command = model::command::Command {
+                id: model::command::CommandId(n),
                 actor: "a".into(),
                 agent: "t".into(),
                 cause: Revision(0),
                 read: Revision(0),
                 note: "".into(),
-                writes: vec![api::command::Write { key, condition, change }],
+                writes: vec![model::command::Write { key, condition, change }],
             };
             Entry { time: Millis(1_000), epoch: 1, commands: vec![command] }
         })
         .collect();
     let (_disk, log) = log_of(&entries, 8_192);
-    let last = api::revision::Revision(400);
+    let last = model::revision::Revision(400);
     let history = History::open(log.reader().clone()).expect("opens");
     let (state, _) = fold(&entries);
     history.note(&state, &[]);

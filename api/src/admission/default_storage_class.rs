@@ -1,9 +1,10 @@
 //! DefaultStorageClass: gives the default class to a claim whose `storageClassName` is unset (an empty name counts as
 //! set). If several classes are the default, the newest is used.
-use super::request::{AdmissionRequest, ObjectReader, Operation, Plugin};
+use super::request::{AdmissionRequest, Operation, Plugin};
 use crate::kinds::storage::storage_class::is_default;
 use crate::status::Status;
 use crate::volume_binding::objects::{CLASSES, wants_default_class};
+use model::object::reader::ObjectReader;
 use serde_json::Value;
 use std::cmp::Reverse;
 

@@ -1,11 +1,12 @@
 //! A cluster of a few objects, for tests of plug-ins.
-use super::request::{AdmissionRequest, AdmissionResponse, ObjectReader, Operation, Plugin};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use super::{admit, validate};
 use crate::kind::Kind;
-use crate::object::{Object, Uid};
-use crate::revision::{Millis, Revision};
 use crate::status::Status;
 use crate::user::UserInfo;
+use model::object::reader::ObjectReader;
+use model::object::{Object, Uid};
+use model::revision::{Millis, Revision};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ impl FakeCluster {
     /// Adds an object, created one second after the previous one.
     pub(super) fn with(mut self, resource: &str, value: &Value) -> Self {
         let text = |field: &str| value["metadata"][field].as_str().unwrap_or_default().to_owned();
-        let key = crate::object::key::Key::new(resource, &text("namespace"), &text("name"));
+        let key = model::object::key::Key::new(resource, &text("namespace"), &text("name"));
         let mut value = value.clone();
         let kind = kind(resource);
         value["apiVersion"] = kind.api_version().into();

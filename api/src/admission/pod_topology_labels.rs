@@ -1,8 +1,8 @@
 //! PodTopologyLabels (KEP-4742): copies the region and zone labels of a node to its pods, where containers can read
 //! them. Existing labels are kept.
 use super::request::{AdmissionRequest, Operation, Plugin, text};
-use crate::object::Object;
 use crate::status::Status;
+use model::object::Object;
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin = Plugin { name: "PodTopologyLabels", admit: Some(admit), validate: None };

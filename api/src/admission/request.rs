@@ -1,13 +1,12 @@
 //! The interface of admission plug-ins: request, response and `Plugin`.
 use crate::authorization::AuthorizationAttributes;
 use crate::kind::Kind;
-use crate::object::Object;
-use crate::revision::Millis;
 use crate::status::Status;
 use crate::user::UserInfo;
+use model::object::reader::ObjectReader;
+use model::revision::Millis;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The operation that is being admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,14 +16,6 @@ pub enum Operation {
     Delete,
     /// Exec, attach, port-forward, proxy.
     Connect,
-}
-
-/// Reads objects from one view of the cluster.
-pub trait ObjectReader {
-    /// Returns one object. `resource` is the storage resource, such as `pods` or `storageclasses.storage.k8s.io`.
-    fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Arc<Object>>;
-    /// The objects of a resource, of all namespaces or of one, ordered by namespace and name.
-    fn list(&self, resource: &str, namespace: Option<&str>) -> Vec<Arc<Object>>;
 }
 
 /// Everything about a request except the new object.

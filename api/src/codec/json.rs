@@ -2,11 +2,10 @@
 mod invalid_unicode;
 mod syntax_error;
 
-use crate::codec::parsed::{DocumentSeed, Parsed};
-use crate::limits::{JSON_DEPTH_MAX, STRICT_ERRORS_MAX};
 use crate::status::Status;
-use serde::de::DeserializeSeed as _;
-use serde_json::Value;
+use model::json::parse_nested;
+use model::json::parsed::Parsed;
+use model::limits::STRICT_ERRORS_MAX;
 
 /// # Errors
 /// 400 if `bytes` are not one JSON value, or nest too deeply.
@@ -27,19 +26,6 @@ pub fn read(bytes: &[u8]) -> Result<Parsed, String> {
         Some(error) => Err(error),
         None => parse_nested(&invalid_unicode::replace(bytes)).map_err(|_| refused.to_string()),
     }
-}
-
-/// Parses JSON that Rutter wrote, which may nest deeper than `serde_json` allows. Returns `None` if it is invalid.
-#[must_use]
-pub fn value(bytes: &[u8]) -> Option<Value> {
-    serde_json::from_slice(bytes).ok().or_else(|| parse_nested(bytes).ok().map(|parsed| parsed.value))
-}
-
-fn parse_nested(bytes: &[u8]) -> Result<Parsed, serde_json::Error> {
-    let mut deserializer = serde_json::Deserializer::from_slice(bytes);
-    let parsed = DocumentSeed { levels: JSON_DEPTH_MAX - 1 }.deserialize(&mut deserializer)?;
-    deserializer.end()?;
-    Ok(parsed)
 }
 
 /// Sorts strict decoding errors (`unknown field "…"`, `duplicate field "…"`) by position in the document, as Kubernetes
@@ -67,7 +53,7 @@ fn quoted_path(message: &str) -> &str {
 }
 
 mod positions {
-    use crate::limits::FIELD_PATH_BYTES_MAX;
+    use model::limits::FIELD_PATH_BYTES_MAX;
     use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
     use std::collections::{BTreeMap, BTreeSet};
     use std::fmt::{self, Write as _};
@@ -181,8 +167,10 @@ mod positions {
 
 #[cfg(test)]
 mod tests {
-    use super::{JSON_DEPTH_MAX, Value, in_document_order, parse};
+    use super::{in_document_order, parse};
+    use model::limits::JSON_DEPTH_MAX;
     use proptest::prelude::*;
+    use serde_json::Value;
     use serde_json::json;
 
     #[test]
@@ -212,14 +200,14 @@ mod tests {
         let members: Vec<String> = (0..20_000).map(|at| format!("\"m{at}\":0,\"m{at}\":0")).collect();
         let body = format!("{{\"{}\":{{{}}}}}", "x".repeat(300), members.join(","));
         let parsed = parse(body.as_bytes()).expect("JSON");
-        assert_eq!(parsed.duplicates.len(), crate::limits::STRICT_ERRORS_MAX);
+        assert_eq!(parsed.duplicates.len(), model::limits::STRICT_ERRORS_MAX);
         let errors = (0..20_000).rev().map(|at| format!("unknown field \"{}.m{at}\"", "x".repeat(300))).collect();
         let errors = in_document_order(body.as_bytes(), errors);
-        assert_eq!(errors.len(), crate::limits::STRICT_ERRORS_MAX);
+        assert_eq!(errors.len(), model::limits::STRICT_ERRORS_MAX);
         assert!(errors[1].ends_with(".m1\""), "{}", errors[1]);
         let long = format!("{{\"{}\":{{\"a\":0,\"a\":0}}}}", "x".repeat(1_000_000));
         let duplicates = parse(long.as_bytes()).expect("JSON").duplicates;
-        assert!(duplicates.len() == 1 && duplicates[0].len() <= crate::limits::FIELD_PATH_BYTES_MAX);
+        assert!(duplicates.len() == 1 && duplicates[0].len() <= model::limits::FIELD_PATH_BYTES_MAX);
     }
 
     #[test]
@@ -237,9 +225,9 @@ mod tests {
                 let parsed = parse(text.as_bytes());
                 assert_eq!(parsed.is_ok(), levels < JSON_DEPTH_MAX, "{levels}");
                 let Ok(parsed) = parsed else { continue };
-                assert_eq!(crate::codec::depth::measure(&parsed.value).0, levels);
+                assert_eq!(model::json::depth::measure(&parsed.value).0, levels);
                 assert_eq!(parsed.value.to_string(), text);
-                assert_eq!(super::value(text.as_bytes()), Some(parsed.value));
+                assert_eq!(model::json::value(text.as_bytes()), Some(parsed.value));
             }
             if levels + 1 < JSON_DEPTH_MAX {
                 assert_eq!(parse(twice.as_bytes()).expect("JSON").duplicates, ["b"]);

@@ -5,10 +5,10 @@
 use crate::codec::protobuf::envelope::{MAGIC, SCHEMA, is_marker, of_kind};
 use crate::codec::protobuf::wire::{DecodeError, Payload, WireField, items};
 use crate::format::base64;
-use crate::limits::{PROTOBUF_DEPTH_MAX, PROTOBUF_VALUES_MAX};
 use crate::quantity;
 use crate::schema::structure::{Field, Message, Shape, Type, message};
 use crate::status::Status;
+use model::limits::{PROTOBUF_DEPTH_MAX, PROTOBUF_VALUES_MAX};
 use serde_json::{Map, Value};
 
 pub mod encode;

@@ -3,11 +3,11 @@ mod lines;
 
 pub use lines::duplicate_lines;
 
-use crate::codec::depth;
 use crate::codec::json;
-use crate::codec::parsed::Parsed;
-use crate::limits::{YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_NODES_MAX};
 use crate::status::Status;
+use model::json::depth;
+use model::json::parsed::Parsed;
+use model::limits::{YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_NODES_MAX};
 use serde_json::Value;
 
 /// # Errors

@@ -1,5 +1,5 @@
 //! Formats ages for tables (Kubernetes: `duration.HumanDuration`).
-use crate::revision::Millis;
+use model::revision::Millis;
 
 /// `5s`, `3m12s`, `45m`, `7h30m`, `3d4h`, `2y17d`: as kubectl prints ages.
 #[must_use]
@@ -34,7 +34,7 @@ pub fn between(milliseconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::{between, since};
-    use crate::revision::Millis;
+    use model::revision::Millis;
 
     #[test]
     fn ages_as_kubectl_prints_them() {

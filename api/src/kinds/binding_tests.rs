@@ -1,11 +1,11 @@
 //! Compares the functions that work on canonical JSON with decoding, changing and encoding.
 use crate::admission::pod_topology_labels::{LABELS, copy_from_node};
-use crate::command::Change;
 use crate::kinds::core::pod::{binding, conditions};
-use crate::object::key::Key;
-use crate::object::{Object, Uid, edit, raw};
-use crate::revision::{Millis, Revision};
 use crate::unstructured::{set, unset};
+use model::command::Change;
+use model::object::key::Key;
+use model::object::{Object, Uid, edit, raw};
+use model::revision::{Millis, Revision};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -1,6 +1,6 @@
 //! Reads and sets `status.conditions` of any kind.
-use crate::revision::Millis;
 use crate::unstructured::{list, set, text};
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// The desired value of a condition.

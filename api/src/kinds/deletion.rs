@@ -1,7 +1,7 @@
 //! Starts the deletion of an object for a controller or the scheduler, as a client's DELETE without options would.
-use crate::object::Object;
-use crate::revision::Millis;
 use crate::unstructured::{bump_generation, list, set};
+use model::object::Object;
+use model::revision::Millis;
 use serde_json::Value;
 
 /// Sets the deletion timestamp and grace period in `value`, the new content of `object`. Returns false if the object has

@@ -1,17 +1,18 @@
 //! `Strategy`: the behavior of one kind, as a struct of pure functions (Kubernetes: `pkg/registry/*/*/strategy.go`).
 //! Each kind fills it in and takes the remaining fields from `Strategy::NONE`.
-use crate::admission::request::{AdmissionRequest, ObjectReader};
+use crate::admission::request::AdmissionRequest;
 use crate::kind::Kind;
 use crate::kinds::selectable_fields::SelectableField;
-use crate::object::facet::Facet;
-use crate::object::key::Key;
 use crate::quantity::Amounts;
 use crate::quota::scope::Scope;
-use crate::revision::Millis;
 use crate::status::{Cause, Status};
 use crate::table::column::Column;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::object::facet::Facet;
+use model::object::key::Key;
+use model::object::reader::ObjectReader;
+use model::revision::Millis;
 use serde_json::Value;
 use std::borrow::Cow;
 

@@ -1,9 +1,9 @@
 //! JSON Patch (RFC 6902) using the `json_patch` crate, with Kubernetes' extensions and limits on operations, size and
 //! depth.
-use crate::codec::depth;
-use crate::limits::{OBJECT_BYTES_MAX, PATCH_OPERATIONS_MAX, PATCH_VALUES_MAX};
 use crate::status::Status;
 use json_patch::PatchOperation;
+use model::json::depth;
+use model::limits::{OBJECT_BYTES_MAX, PATCH_OPERATIONS_MAX, PATCH_VALUES_MAX};
 use serde_json::Value;
 
 /// # Errors
@@ -176,7 +176,7 @@ mod tests {
         let copies: Vec<_> = (0..20)
             .map(|at| json!({"op": "copy", "from": "/a", "path": format!("/a{}", "/a".repeat(1 << at))}))
             .collect();
-        let half = crate::codec::depth::LEVELS_MAX / 2 + 40;
+        let half = model::json::depth::LEVELS_MAX / 2 + 40;
         let nested = (0..half).fold(json!({"a": 1}), |value, _| json!({"a": value}));
         let add = json!([{"op": "add", "path": format!("/a{}", "/a".repeat(half - 1)), "value": nested}]);
         let moved = json!([{"op": "add", "path": "/b", "value": nested}, {"op": "move", "from": "/b", "path": format!("/a{}", "/a".repeat(half - 1))}]);

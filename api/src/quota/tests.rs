@@ -100,8 +100,8 @@ fn kept(hard: Value, used: Value) -> Arc<Object> {
     let mut value = quota(hard);
     value["status"] = json!({"used": used});
     let body = crate::kinds::body(RESOURCE, &value).expect("a body");
-    let key = crate::object::key::Key::new(RESOURCE, "d", "q");
-    Arc::new(body.join(key, crate::object::uid::Uid(1), crate::revision::Millis(1), crate::revision::Revision(7)))
+    let key = model::object::key::Key::new(RESOURCE, "d", "q");
+    Arc::new(body.join(key, model::object::uid::Uid(1), model::revision::Millis(1), model::revision::Revision(7)))
 }
 
 fn nothing(_: &str) -> Vec<Arc<Object>> {
@@ -114,7 +114,7 @@ fn a_charge_is_written_under_the_quota_revision_or_refused_in_words() {
     let objects = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = kept(json!({"pods": "2", "cpu": "1"}), json!({"pods": "1", "cpu": "500m"}));
     let writes = charge(std::slice::from_ref(&quota), &[objects], &nothing).expect("within the quota");
-    assert_eq!((writes.len(), writes[0].condition), (1, Condition::Revision(crate::revision::Revision(7))));
+    assert_eq!((writes.len(), writes[0].condition), (1, Condition::Revision(model::revision::Revision(7))));
     let Change::Put(body) = &writes[0].change else { panic!("a quota is put") };
     assert!(String::from_utf8_lossy(&body.text).contains(r#""used":{"cpu":"1","pods":"2"}"#));
     let refused = charge(&[quota], &[objects, objects], &nothing).expect_err("both are too many");

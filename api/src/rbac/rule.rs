@@ -1,5 +1,5 @@
 //! A PolicyRule: matching it against a request, and comparing rules for the escalation check.
-use crate::limits::RULE_PARTS_MAX;
+use model::limits::RULE_PARTS_MAX;
 use serde_json::{Value, json};
 
 /// Allows verbs on resources or on non-resource URLs.

@@ -2,10 +2,10 @@
 //! unknown fields, rejects wrong types, and drops nulls, empty lists and zeros that mean unset, so that equal objects
 //! have equal bytes.
 use crate::format::base64;
-use crate::limits::STRICT_ERRORS_MAX;
 use crate::quantity;
 use crate::schema::structure::{Field, Message, Shape, Type, message};
-use crate::validation::path;
+use model::field_path;
+use model::limits::STRICT_ERRORS_MAX;
 use serde_json::{Map, Value};
 
 /// The state of one traversal.
@@ -43,7 +43,7 @@ impl FieldChecker {
                 }
                 continue;
             }
-            let here = path::member(path, &name);
+            let here = field_path::member(path, &name);
             let Some(field) = message.field(&name) else {
                 members.remove(&name);
                 if self.unknown.len() < STRICT_ERRORS_MAX {
@@ -80,7 +80,7 @@ impl FieldChecker {
                     return Err(self.mismatch(value, owner.short(), &format!("[]{}", go_type(field.kind))));
                 };
                 for (at, item) in items.iter_mut().enumerate() {
-                    self.element(owner, field, item, &path::item(path, at))?;
+                    self.element(owner, field, item, &field_path::item(path, at))?;
                 }
                 Ok(!items.is_empty())
             }
@@ -89,7 +89,7 @@ impl FieldChecker {
                     return Err(self.mismatch(value, owner.short(), &format!("map[string]{}", go_type(field.kind))));
                 };
                 for (name, member) in members.iter_mut() {
-                    self.element(owner, field, member, &path::member(path, name))?;
+                    self.element(owner, field, member, &field_path::member(path, name))?;
                 }
                 Ok(!members.is_empty())
             }
@@ -160,7 +160,7 @@ impl FieldChecker {
             ("bool", Value::Bool(_)) => Ok(()),
             ("array", Value::Array(items)) => {
                 for (at, item) in items.iter_mut().enumerate() {
-                    self.object(schema, item, &path::item(path, at))?;
+                    self.object(schema, item, &field_path::item(path, at))?;
                 }
                 Ok(())
             }

@@ -1,7 +1,7 @@
 //! Tests of selectors: tables of the grammar, bad input, and that no text panics.
 use super::{FieldSelector, LabelSelector};
-use crate::object::facet::Facet;
-use crate::object::key::Key;
+use model::object::facet::Facet;
+use model::object::key::Key;
 use proptest::prelude::*;
 use serde_json::json;
 

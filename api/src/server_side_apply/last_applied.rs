@@ -18,7 +18,7 @@ fn annotation(object: &Value) -> Option<&str> {
 pub(super) fn allowed_conflicts(schema: SchemaPath<'_>, live: &Value, manager: &str) -> FieldSet {
     let mut set = FieldSet::default();
     let last = annotation(live).filter(|_| manager == KUBECTL);
-    let Some(last) = last.and_then(|text| crate::codec::json::value(text.as_bytes())) else { return set };
+    let Some(last) = last.and_then(|text| model::json::value(text.as_bytes())) else { return set };
     if last.get("apiVersion") != live.get("apiVersion") {
         return set;
     }

@@ -1,6 +1,6 @@
 //! Formatting that the table columns of several kinds share. A missing value gives a placeholder, never an error.
 use crate::format::age;
-use crate::revision::Millis;
+use model::revision::Millis;
 use serde_json::Value;
 
 /// A cell shows at most this many items of a long list, as in Kubernetes.

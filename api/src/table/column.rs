@@ -1,6 +1,6 @@
 //! A table column of a built-in kind: its definition, and the function that computes its cell.
-use crate::revision::Millis;
 use crate::table::cells;
+use model::revision::Millis;
 use serde_json::Value;
 
 pub struct Column {

@@ -2,7 +2,7 @@
 use super::{cells, columns};
 use crate::kinds::registry::KindRegistry;
 use crate::kinds::strategy::Strategy;
-use crate::revision::Millis;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 const NOW: Millis = Millis(1_000_000);

@@ -1,7 +1,7 @@
 //! Validates names (RFC 1123, RFC 1035) and generates name suffixes from the caller's random bits.
 //!
 //! Each check returns Kubernetes' error messages. An empty list means that the name is valid.
-use crate::limits::NAME_BYTES_MAX;
+use model::limits::NAME_BYTES_MAX;
 
 /// The characters of generated suffixes. Vowels are left out to avoid words, as are 0, 1 and 3, which look like vowels.
 const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";

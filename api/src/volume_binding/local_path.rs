@@ -3,8 +3,8 @@
 use super::objects::{Claim, Class, PROVISIONED_BY, SELECTED_NODE};
 use crate::admission::storage_object_in_use_protection::VOLUME;
 use crate::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER;
-use crate::object::Object;
 use crate::unstructured::{annotation, text};
+use model::object::Object;
 use serde_json::{Value, json};
 
 /// The annotation in which a Node names the directory of its volumes.

@@ -1,16 +1,16 @@
 //! Decoded claims, volumes and classes: which volume fits a claim, and the writes that bind the two.
-use crate::admission::request::ObjectReader;
-use crate::command::{Change, Condition, Write};
 use crate::kinds::core::persistent_volume::{CLAIM_FIELD, RECLAIM_NODE, bound_claim};
 use crate::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER;
-use crate::object::Object;
-use crate::object::key::Key;
 use crate::parts::{self, Choice, Part};
 use crate::quantity::Quantity;
-use crate::revision::Millis;
 use crate::scheduling::term_matches;
 use crate::selector::LabelSelector;
 use crate::unstructured::{annotation, at, list, set, text, unset};
+use model::command::{Change, Condition, Write};
+use model::object::Object;
+use model::object::key::Key;
+use model::object::reader::ObjectReader;
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

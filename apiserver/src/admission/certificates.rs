@@ -97,14 +97,14 @@ fn parse_subject(request: &str) -> Option<RequestSubject> {
     let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
     let subject = &request.certification_request_info.subject;
     let groups = subject.iter_organization().filter_map(|name| name.as_str().ok()).map(str::to_owned).collect();
-    Some(RequestSubject { groups, reserved: api::reserved_names::in_subject(subject.as_raw()) })
+    Some(RequestSubject { groups, reserved: model::reserved_names::in_subject(subject.as_raw()) })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::revision::Millis;
     use api::user::UserInfo;
+    use model::revision::Millis;
     use serde_json::json;
 
     /// Runs the three plug-ins for a user whose only permission is `may`: a verb and a signer name.

@@ -2,9 +2,9 @@
 use crate::http::request::agent;
 use crate::request::context::RequestContext;
 use api::audit::{Level, Stage};
-use api::revision::Millis;
 use api::user::UserInfo;
 use bytes::Bytes;
+use model::revision::Millis;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use std::borrow::Cow;

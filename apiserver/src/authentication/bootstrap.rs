@@ -3,13 +3,13 @@
 //!
 //! Rutter's join tokens have the same Secret names, but store only a hash and are not valid here.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
-use api::revision::Millis;
 use api::user::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use model::revision::Millis;
 use ring::digest::{SHA256, digest};
 use store::view::View;
 

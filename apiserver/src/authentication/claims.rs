@@ -1,7 +1,7 @@
 //! The claims of bound service account tokens (KEP-1205, KEP-4193) and of legacy tokens in Secrets.
 use super::jwt::audiences;
 use crate::authentication::signer::ISSUER;
-use api::revision::Millis;
+use model::revision::Millis;
 use serde_json::{Map, Value, json};
 
 /// The issuer of legacy tokens, which have no expiry and no audience.

@@ -2,9 +2,9 @@
 use crate::authentication::claims::{Claims, NameAndUid};
 use crate::authentication::signer::{ISSUER, Signer};
 use crate::write::metadata;
-use api::object::{Object, Uid};
-use api::revision::Millis;
 use api::status::{Cause, Status};
+use model::object::{Object, Uid};
+use model::revision::Millis;
 use std::sync::Arc;
 use store::view::View;
 

@@ -1,6 +1,6 @@
 //! Authentication by client certificate: the common name is the user, and the organizations are the groups.
-use api::reserved_names::AGENT_PURPOSE;
 use api::user::{AGENT, CREDENTIAL, UserInfo};
+use model::reserved_names::AGENT_PURPOSE;
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -4,9 +4,9 @@ use crate::encoding::negotiation::preferred_of;
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use crate::state::ServedKinds;
 use api::openapi;
-use api::revision::Millis;
 use bytes::Bytes;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue, IF_NONE_MATCH, LOCATION, VARY};
+use model::revision::Millis;
 use serde_json::Value;
 
 /// The media type of gnostic's protobuf encoding. Clients still request the older spelling.

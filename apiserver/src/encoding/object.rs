@@ -5,11 +5,11 @@ use crate::http::request::{Content, Response};
 use crate::request::resource::ResourceRequest;
 use api::codec::protobuf::encode::Encoder;
 use api::kind::{Kind, Schema};
-use api::object::Object;
-use api::revision::Millis;
 use api::status::Status;
 use bytes::Bytes;
 use hyper::header::HeaderValue;
+use model::object::Object;
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

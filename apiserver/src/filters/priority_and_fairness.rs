@@ -48,7 +48,7 @@ impl FlowClassifier {
 
 /// Skips schemas whose priority level does not exist.
 fn flows(view: &View) -> Vec<(FlowSchema, String, String)> {
-    let of = |schema: &Arc<api::object::Object>| {
+    let of = |schema: &Arc<model::object::Object>| {
         let flow = FlowSchema::of(&schema.value());
         let level = view.get(LEVELS, "", &flow.level)?;
         Some((flow, schema.uid.to_string(), level.uid.to_string()))

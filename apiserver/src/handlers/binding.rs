@@ -8,9 +8,9 @@ use crate::request::resource::{MODIFIED, ResourceRequest};
 use crate::write::metadata;
 use crate::write::submit::submit;
 use api::admission::pod_topology_labels;
-use api::command::{Change, Condition, Refusal, Write};
 use api::kinds::core::pod::conditions::mark_scheduled;
 use api::status::Status;
+use model::command::{Change, Condition, Refusal, Write};
 use serde_json::{Value, json};
 
 /// The success response to a Binding or an Eviction.
@@ -34,7 +34,7 @@ pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
     }
     let node = target_node(&binding)?;
     let conflict = |reason: &str| Status::conflict("", "pods/binding", name, reason);
-    let key = api::object::key::Key::new("pods", &request.target.namespace, name);
+    let key = model::object::key::Key::new("pods", &request.target.namespace, name);
     for attempt in 1..=WRITE_ATTEMPTS {
         let view = if attempt == 1 {
             consistency::for_write(&request.state).await?
@@ -116,5 +116,5 @@ fn assign(pod: &mut Value, binding: &Value, node: &str) {
     if !pod["status"].is_object() {
         pod["status"] = json!({"phase": "Pending"});
     }
-    mark_scheduled(pod, api::revision::Millis(rt::wall()));
+    mark_scheduled(pod, model::revision::Millis(rt::wall()));
 }

@@ -4,10 +4,10 @@ use crate::encoding::object;
 use crate::http::request::Response;
 use crate::read::{consistency, list};
 use crate::request::resource::{ResourceRequest, not_allowed};
-use api::object::facet::Facet;
-use api::object::{Object, Uid};
-use api::revision::{Millis, Revision};
 use api::status::Status;
+use model::object::facet::Facet;
+use model::object::{Object, Uid};
+use model::revision::{Millis, Revision};
 use serde_json::json;
 use std::sync::Arc;
 

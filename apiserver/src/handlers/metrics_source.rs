@@ -1,7 +1,7 @@
 //! The interface through which `metrics.k8s.io` and the autoscaler read CPU and memory usage. `control` implements it.
 use api::status::Status;
-use api::usage::{TimedSample, UsageSubject};
 use futures::future::BoxFuture;
+use model::usage::{TimedSample, UsageSubject};
 
 pub trait MetricsSource: Send + Sync {
     /// Returns the newest sample of each subject, in the same order. A subject without a sample from the last minute gets `None`.

@@ -1,10 +1,10 @@
 //! The interface to cluster administration under `/rutter/v1/<verb>`: status, members, tokens, the log. `control`
 //! implements it. Requests are authorized before they arrive here: `why` by what it reveals, the others as URLs.
-use api::object::key::Key;
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use model::object::key::Key;
 use serde_json::Value;
 
 /// One administrative request.

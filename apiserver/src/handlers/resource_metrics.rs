@@ -8,10 +8,11 @@ use crate::read::{consistency, list};
 use crate::request::options::list_options;
 use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
 use api::kind::Kind;
-use api::object::Object;
-use api::object::facet::Facet;
 use api::status::Status;
-use api::usage::{GROUP, TimedSample, UsageSubject};
+use api::usage::GROUP;
+use model::object::Object;
+use model::object::facet::Facet;
+use model::usage::{TimedSample, UsageSubject};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -5,8 +5,8 @@ mod rules;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::request::resource::ResourceRequest;
-use api::revision::Millis;
 use api::status::Status;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// # Errors

@@ -7,11 +7,11 @@ use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use crate::write::commit::Written;
 use crate::write::{self, Warnings, managed_fields, metadata, patch};
-use api::object::Object;
-use api::revision::Millis;
 use api::status::{Cause, Status};
 use api::table::cells;
 use hyper::Method;
+use model::object::Object;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// The API group of a Scale, for every scaled kind.

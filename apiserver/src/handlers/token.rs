@@ -6,8 +6,8 @@ use crate::read::consistency;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
-use api::revision::Millis;
 use api::status::Status;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// # Errors

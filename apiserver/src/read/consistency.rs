@@ -3,8 +3,8 @@ use crate::limits::REVISION_WAIT_MAX;
 use crate::request::options::ResourceVersionMatch;
 use crate::state::ServerState;
 use api::as_of::AsOf;
-use api::revision::{Millis, Revision};
 use api::status::{Cause, Status};
+use model::revision::{Millis, Revision};
 use std::sync::Arc;
 use store::view::View;
 

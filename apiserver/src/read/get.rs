@@ -5,8 +5,8 @@ use crate::http::request::Response;
 use crate::read::consistency;
 use crate::request::options::{ResourceVersionMatch, revision};
 use crate::request::resource::ResourceRequest;
-use api::revision::Revision;
 use api::status::Status;
+use model::revision::Revision;
 
 /// # Errors
 /// 404, or as `consistency::view`.

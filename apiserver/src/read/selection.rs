@@ -3,9 +3,9 @@
 use crate::encoding::object::VersionEncoder;
 use crate::request::options::ListOptions;
 use crate::request::resource::ResourceRequest;
-use api::object::Object;
 use api::selector::{FieldSelector, LabelSelector, Term};
 use api::status::Status;
+use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;
 use store::watch::WatchFilter;

@@ -70,7 +70,7 @@ impl RequestContext {
     pub fn new(request: &Request) -> Self {
         let supplied = request.header(AUDIT_ID).filter(|id| !id.is_empty() && id.len() <= AUDIT_ID_BYTES_MAX);
         Self {
-            audit_id: supplied.map_or_else(|| api::object::Uid(rt::unique()).to_string().into(), Into::into),
+            audit_id: supplied.map_or_else(|| model::object::Uid(rt::unique()).to_string().into(), Into::into),
             uri: request.uri.clone(),
             agent: request.headers.get(USER_AGENT).cloned(),
             from: request.from,

@@ -3,8 +3,8 @@
 use crate::limits::QUERY_PARAMETERS_MAX;
 use crate::request::info::unescape;
 use api::format::go;
-use api::revision::Revision;
 use api::status::{Cause, Status};
+use model::revision::Revision;
 use serde_json::Value;
 
 /// The parameters in the order written.

@@ -6,9 +6,9 @@ use crate::request::info::RequestInfo;
 use crate::request::options::Parameters;
 use crate::state::ServerState;
 use api::kind::Kind;
-use api::object::key::Key;
 use api::status::Status;
 use api::user::UserInfo;
+use model::object::key::Key;
 use std::sync::Arc;
 use store::view::View;
 

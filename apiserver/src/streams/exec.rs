@@ -2,8 +2,8 @@
 use super::pod_target::{container, pod};
 use crate::request::resource::ResourceRequest;
 use crate::streams::nodes::StreamKind;
-use api::object::Object;
 use api::status::Status;
+use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;
 

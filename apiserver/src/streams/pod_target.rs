@@ -3,8 +3,8 @@ use crate::http::request::Duplex;
 use crate::read::consistency;
 use crate::request::resource::ResourceRequest;
 use crate::streams::nodes::{PodStream, StreamKind};
-use api::object::Object;
 use api::status::Status;
+use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;
 

@@ -8,8 +8,8 @@ use crate::request::options::{DeleteOptions, list_options};
 use crate::request::resource::ResourceRequest;
 use crate::write::deletion;
 use crate::write::submit::submit;
-use api::object::Object;
 use api::status::Status;
+use model::object::Object;
 use serde_json::json;
 use std::sync::Arc;
 

@@ -7,14 +7,14 @@ use crate::request::options::{DeleteOptions, DeletionPropagation, FieldValidatio
 use crate::request::resource::ResourceRequest;
 use crate::write::{commit, metadata};
 use api::admission::request::Operation;
-use api::command::{Condition, Write};
-use api::injected_bugs::{Bug, injected};
 use api::kind::DeleteReturns;
 use api::kinds;
-use api::object::Object;
-use api::revision::Millis;
 use api::schema::structure::DELETE_OPTIONS;
 use api::status::Status;
+use model::command::{Condition, Write};
+use model::injected_bugs::{Bug, injected};
+use model::object::Object;
+use model::revision::Millis;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use store::view::View;

@@ -57,7 +57,7 @@ pub fn update(request: &ResourceRequest, old: Option<&Value>, new: &mut Value, o
 }
 
 fn now() -> String {
-    api::revision::Millis(rt::wall()).rfc3339().to_string()
+    model::revision::Millis(rt::wall()).rfc3339().to_string()
 }
 
 fn field_manager<'a>(

@@ -3,9 +3,9 @@
 use crate::request::resource::ResourceRequest;
 use api::kind::Kind;
 use api::kinds;
-use api::object::Object;
 use api::status::{Cause, Status};
 use api::validation::invalid::invalid;
+use model::object::Object;
 use serde_json::{Map, Value, json};
 
 /// The object's metadata, created if it is missing or null.

@@ -7,11 +7,11 @@ use crate::write::metadata;
 use api::codec::json;
 use api::format::go;
 use api::kind::Kind;
-use api::object::Object;
 use api::schema::{self, structure};
 use api::server_side_apply::schema_path::SchemaPath;
 use api::status::{Cause, Status};
 use hyper::header::CONTENT_TYPE;
+use model::object::Object;
 use serde_json::Value;
 
 /// The patch types that custom kinds accept.

@@ -3,11 +3,11 @@
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
 use crate::write::submit::submit;
-use api::command::Write;
-use api::injected_bugs::{Bug, injected};
-use api::object::Object;
 use api::quota::{ChargedObject, RESOURCE, charge};
 use api::status::Status;
+use model::command::Write;
+use model::injected_bugs::{Bug, injected};
+use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;

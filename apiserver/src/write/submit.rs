@@ -2,12 +2,12 @@
 use crate::limits::REVISION_WAIT_MAX;
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
-use api::command::{Change, Command, CommandId, Outcome, Refusal, Write};
-use api::object::Object;
-use api::revision::Revision;
 use api::status::Status;
 use api::user::UserInfo;
 use consensus::SubmitError;
+use model::command::{Change, Command, CommandId, Outcome, Refusal, Write};
+use model::object::Object;
+use model::revision::Revision;
 use std::sync::Arc;
 
 /// The write whose condition failed, by its index in the command. The command changed nothing.
@@ -90,7 +90,7 @@ async fn submit_command(
 async fn reread(
     state: &ServerState,
     last: Revision,
-    keys: &[(api::object::key::Key, bool)],
+    keys: &[(model::object::key::Key, bool)],
 ) -> Result<Vec<Arc<Object>>, Status> {
     let lost = || Status::new(504, "Timeout", "Timeout: the write happened, but its result cannot be shown");
     // The view need not have exactly this revision: the client may be shown a newer object.

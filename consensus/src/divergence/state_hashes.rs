@@ -1,6 +1,6 @@
 //! Keeps the recent state hashes by log index, so that members can compare them.
 use crate::limits::HASHES_KEPT;
-use api::revision::Revision;
+use model::revision::Revision;
 use std::collections::{BTreeMap, VecDeque};
 use store::view::StateHash;
 

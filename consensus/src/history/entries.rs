@@ -2,8 +2,8 @@
 use crate::limits::{LOG_LINES_MAX, READ_BYTES_MAX};
 use crate::raft::entry::entry_of;
 use crate::raft::types::{MemberInfo, Payload};
-use api::command::Entry;
-use api::record;
+use model::command::Entry;
+use model::record;
 use store::log::error::LogError;
 use store::log::frame::{ChainHash, Frame};
 use store::log::reader::Reader;

@@ -10,8 +10,8 @@ use crate::raft::state_machine::SnapshotStore;
 use crate::raft::types::{Entry, LogId, Payload, Types, Vote, log_id, term_of};
 use crate::raft::vote;
 use crate::state::{Health, MemberState};
-use api::injected_bugs::Bug;
 use futures::Stream;
+use model::injected_bugs::Bug;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use std::fmt::Debug;
@@ -99,7 +99,7 @@ fn position_of(id: LogId) -> Position {
 fn frame_of(entry: Entry) -> Frame {
     let (kind, time, payload) = match entry.payload {
         Payload::Normal(record) => (Kind::Normal, record.time, record.bytes),
-        Payload::Blank => (Kind::Blank, api::revision::Millis(0), bytes::Bytes::new()),
+        Payload::Blank => (Kind::Blank, model::revision::Millis(0), bytes::Bytes::new()),
         Payload::Membership(_) => {
             let (_, time, bytes) = crate::rpc::codec::encode_payload(&entry.payload);
             (Kind::Membership, time, bytes)

@@ -3,7 +3,7 @@ use super::*;
 use crate::rpc::codec::{decode_response, encode_request};
 use crate::rpc::transport::NoTransport;
 use crate::submit::SubmitError;
-use api::command::{Command, CommandId, Outcome};
+use model::command::{Command, CommandId, Outcome};
 use std::sync::atomic::{AtomicBool, Ordering};
 use store::disk::memory::MemoryDisk;
 use store::disk::{Disk, DiskError};

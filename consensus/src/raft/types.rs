@@ -1,6 +1,6 @@
 //! The type configuration for openraft, and short names for its generic types.
-use api::revision::Millis;
 use bytes::Bytes;
+use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -15,7 +15,7 @@ pub struct MemberInfo {
     pub api: String,
 }
 
-/// The bytes of one record of the log, as `api::record` makes and reads them. Encoded once, by the leader.
+/// The bytes of one record of the log, as `model::record` makes and reads them. Encoded once, by the leader.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Record {
     /// The timestamp of the entry in `bytes`, which the log stores in the frame's header.

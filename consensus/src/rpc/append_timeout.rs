@@ -41,7 +41,7 @@ impl Drop for InFlightAppend {
 mod tests {
     use super::*;
     use crate::raft::types::{Record, log_id};
-    use api::revision::Millis;
+    use model::revision::Millis;
 
     #[test]
     fn what_waits_behind_much_may_take_long() {

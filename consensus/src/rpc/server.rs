@@ -12,9 +12,9 @@ use crate::rpc::codec::{
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::state::{Health, MemberState};
 use crate::submit::{ProposalResult, Submitter};
-use api::record;
 use bytes::Bytes;
 use futures::FutureExt;
+use model::record;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest};
 use std::fmt::Display;
 use std::sync::{Arc, PoisonError};

@@ -1,13 +1,13 @@
 //! Members in one process over a network in memory that can be cut. It is for this crate's tests only.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
-use api::command::{Change, Command, CommandId, Condition, Outcome, Write};
-use api::object::Body;
-use api::object::facet::Facet;
-use api::object::key::Key;
-use api::revision::Revision;
 use bytes::Bytes;
 use consensus::{CheckpointStore, Member, MemberInfo, Options, StartError, Transport, TransportError, Tuning};
 use futures::future::BoxFuture;
+use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
+use model::object::Body;
+use model::object::facet::Facet;
+use model::object::key::Key;
+use model::revision::Revision;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

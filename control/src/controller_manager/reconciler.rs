@@ -1,9 +1,9 @@
 //! One interface for the controllers, which have no state, and the scheduler, whose cache is owned here.
-use api::decision::Decision;
-use api::object::key::Key;
-use api::watch_event::WatchEvent;
 use controllers::framework::controller::Controller;
 use controllers::framework::quota;
+use model::decision::Decision;
+use model::object::key::Key;
+use model::watch_event::WatchEvent;
 use scheduler::Cache;
 use store::context::Context;
 use store::view::View;

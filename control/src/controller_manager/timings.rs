@@ -1,6 +1,6 @@
 //! Keeps the durations of the scheduler's newest decisions, for `/rutter/v1/decisions`.
 use crate::limits::DECISION_TIMINGS_KEPT;
-use api::revision::Revision;
+use model::revision::Revision;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};

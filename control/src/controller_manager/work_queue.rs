@@ -5,9 +5,9 @@
 use crate::limits::{
     DECISIONS_PER_SECOND_MAX, DEFECT_REST_MAX, DEFECT_REST_MIN, RETRY_MAX, RETRY_MIN, THROTTLE_PAUSE_MS,
 };
-use api::injected_bugs::{Bug, injected};
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
+use model::injected_bugs::{Bug, injected};
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 

@@ -1,12 +1,12 @@
 //! Renews node certificates over the nodes' sessions. A node whose Node object was deleted gets no renewal and must
 //! rejoin with a new token.
 use crate::limits::REQUEST_TIMEOUT;
-use api::revision::Millis;
 use consensus::Member;
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::message::{RenewalRequest, RenewalResponse};
 use link::session::{Receiver, Sender, Session};
+use model::revision::Millis;
 use std::sync::Arc;
 
 /// Serves the node's certificate requests until the session ends.

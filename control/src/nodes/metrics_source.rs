@@ -4,9 +4,9 @@ use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
 use api::parts::{self, Choice, Part};
 use api::status::Status;
-use api::usage::{TimedSample, UsageSubject};
 use apiserver::handlers::metrics_source::MetricsSource;
 use futures::future::BoxFuture;
+use model::usage::{TimedSample, UsageSubject};
 
 /// Subjects in one request to the leader, so that the response fits into a frame.
 const SUBJECTS_MAX: usize = 500;

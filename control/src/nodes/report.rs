@@ -2,14 +2,14 @@
 //! volumes that it has reclaimed, and Events. Pure. Other writes are refused (Kubernetes' NodeRestriction), and
 //! validation is the same as over HTTP.
 use crate::nodes::validation;
-use api::command::{Change, Condition, Write};
 use api::kinds::core::persistent_volume::{RECLAIMED, reclaim_node};
 use api::kinds::core::pod::conditions::{CONTAINERS_READY, POD_READY, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING};
-use api::object::key::Key;
-use api::object::{Object, Uid};
-use api::revision::{Millis, Revision};
 use api::volume_binding::objects::{VOLUMES, set_phase};
 use apiserver::admission::node_restriction::{check_new_node, check_node_update};
+use model::command::{Change, Condition, Write};
+use model::object::key::Key;
+use model::object::{Object, Uid};
+use model::revision::{Millis, Revision};
 use serde_json::{Map, Value};
 use store::view::View;
 
@@ -300,7 +300,7 @@ pub(crate) fn mark_unknown(old: &Object, now: &str) -> Result<Option<Write>, Rej
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::command::{Command, CommandId, Entry};
+    use model::command::{Command, CommandId, Entry};
     use serde_json::json;
     use std::sync::Arc;
     use store::state::State;

@@ -1,8 +1,8 @@
 //! Extracts from each Node the route that other nodes need: its pod CIDR and address. Sending whole Nodes to all nodes
 //! would be quadratic work.
-use api::object::Object;
-use api::revision::Revision;
 use bytes::Bytes;
+use model::object::Object;
+use model::revision::Revision;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

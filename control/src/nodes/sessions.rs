@@ -1,6 +1,6 @@
 //! Tracks which nodes have a session with this member, and when the others disconnected.
-use api::revision::Millis;
 use link::session::Session;
+use model::revision::Millis;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};

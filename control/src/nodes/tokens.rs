@@ -1,10 +1,10 @@
 //! Issues service account tokens for a node's pods. Each token is for the pod's account and is bound to the pod. Pure.
 use crate::nodes::report::Rejection;
-use api::object::Uid;
-use api::object::key::Key;
-use api::revision::Millis;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::token_request::{BoundObjectRef, IssuedToken, TokenSpec, issue};
+use model::object::Uid;
+use model::object::key::Key;
+use model::revision::Millis;
 use store::view::View;
 
 /// A node's request for a token.
@@ -57,9 +57,9 @@ pub(crate) fn for_pod(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::command::{Change, Command, CommandId, Condition, Write};
-    use api::revision::Revision;
     use consensus::Member;
+    use model::command::{Change, Command, CommandId, Condition, Write};
+    use model::revision::Revision;
     use serde_json::{Value, json};
 
     async fn write(member: &Member, resource: &str, value: Value) -> String {

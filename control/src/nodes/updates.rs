@@ -3,11 +3,11 @@
 use crate::nodes::routes::{ROUTES, RouteCache};
 use api::kinds::core::persistent_volume::bound_claim;
 use api::kinds::core::pod::references::needed_by_node;
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::Revision;
 use bytes::Bytes;
 use controllers::cluster_dns::is_slice_of_other_node;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Revision;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use store::view::View;
@@ -218,8 +218,8 @@ fn named_by(object: &Object) -> BTreeSet<Key> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::command::{Change, Command, CommandId, Condition, Entry, Write};
-    use api::revision::Millis;
+    use model::command::{Change, Command, CommandId, Condition, Entry, Write};
+    use model::revision::Millis;
     use serde_json::{Value, json};
     use store::state::State;
 

@@ -1,6 +1,6 @@
 //! Keeps the newest usage report of each node in memory.
-use api::revision::Millis;
-use api::usage::{Sample, TimedSample, UsageReport, UsageSubject};
+use model::revision::Millis;
+use model::usage::{Sample, TimedSample, UsageReport, UsageSubject};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

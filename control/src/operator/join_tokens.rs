@@ -1,9 +1,5 @@
 //! Join tokens, each valid for one machine. They are stored as Secrets with the type and name of Kubernetes' bootstrap
 //! tokens, but with a keyed hash instead of the secret.
-use api::command::{Change, Condition, Outcome, Write};
-use api::object::key::Key;
-use api::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
-use api::revision::Millis;
 use api::status::Status;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +7,10 @@ use consensus::Member;
 use link::authority::Authority;
 use link::error::LinkError;
 use link::token::{Role, StoredToken, Token};
+use model::command::{Change, Condition, Outcome, Write};
+use model::object::key::Key;
+use model::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
+use model::revision::Millis;
 use serde_json::{Value, json};
 use store::view::View;
 

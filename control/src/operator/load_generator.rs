@@ -2,10 +2,10 @@
 //! log, and delete them afterwards unless `keep` is set.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::submit::{Actor, submit};
-use api::command::{Change, Condition, Outcome, Write};
-use api::object::key::Key;
 use api::status::Status;
 use consensus::Member;
+use model::command::{Change, Condition, Outcome, Write};
+use model::object::key::Key;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -1,16 +1,16 @@
 //! Explains why a pod runs on its node, or why it waits. Nothing is stored for this: the scheduler makes its decision
 //! again, on the view that the bind had read or on the newest view.
 use crate::controller_manager::reconciler::SCHEDULER_ACTOR;
-use api::command::Command;
 use api::kinds::conditions;
 use api::kinds::core::pod::conditions::DISRUPTION_TARGET;
-use api::object::key::Key;
-use api::object::{Object, Uid};
-use api::revision::Revision;
 use api::status::Status;
 use api::unstructured::text;
-use api::watch_event::WatchEvent;
 use consensus::{Member, Unavailable};
+use model::command::Command;
+use model::object::key::Key;
+use model::object::{Object, Uid};
+use model::revision::Revision;
+use model::watch_event::WatchEvent;
 pub use scheduler::explanation::{Explanation, NodeExplanation};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

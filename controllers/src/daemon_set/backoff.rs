@@ -2,7 +2,7 @@
 use super::labels::hash;
 use crate::framework::failure_backoff;
 use crate::framework::pods::Pod;
-use api::revision::Millis;
+use model::revision::Millis;
 
 /// Returns how many pods failed before this one. A new template or a long-lived pod resets the count.
 pub(super) fn before(pod: &Pod, present: &str, now: Millis) -> u32 {

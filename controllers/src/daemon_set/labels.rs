@@ -1,9 +1,9 @@
 //! The names and labels that tie pods and ControllerRevisions to a DaemonSet and its template.
 use crate::framework::controller_revisions::RevisionOwner;
 use crate::framework::selectors;
-use api::object::Object;
 use api::selector::LabelSelector;
 use api::unstructured::at;
+use model::object::Object;
 use serde_json::Value;
 
 pub(super) const RESOURCE: &str = "daemonsets.apps";

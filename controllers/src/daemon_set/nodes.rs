@@ -1,10 +1,10 @@
 //! Finds the nodes that should run a daemon pod, and groups the DaemonSet's pods by node.
 use super::template::target_node;
 use crate::framework::pods::Pod;
-use api::object::Object;
 use api::scheduling::{Taint, matches_node_selector, taints, tolerated};
 use api::unstructured::{at, list, text};
-use api::watch_event::{EventType, WatchEvent};
+use model::object::Object;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use store::view::View;

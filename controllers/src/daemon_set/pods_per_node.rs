@@ -4,7 +4,7 @@ use super::nodes::{NodePods, Nodes};
 use super::strategy::UpdateStrategy;
 use crate::framework::failure_backoff;
 use crate::framework::pods::Pod;
-use api::revision::Millis;
+use model::revision::Millis;
 
 /// Pods to delete, and nodes that need a new pod.
 #[derive(Default)]

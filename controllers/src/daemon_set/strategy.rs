@@ -1,8 +1,8 @@
 //! A DaemonSet's update strategy, and the checks whether a pod is updated or available.
 use super::labels::hash;
 use crate::framework::pods::Pod;
-use api::revision::Millis;
 use api::unstructured::{at, number, share, text};
+use model::revision::Millis;
 use serde_json::Value;
 
 pub(super) struct UpdateStrategy {

@@ -2,8 +2,8 @@
 use super::labels::HASH;
 use crate::framework::pods::Pod;
 use api::kinds::apps::daemon_set::template_generation;
-use api::object::Object;
 use api::unstructured::{annotation, at, flag, list, number, set, text};
+use model::object::Object;
 use serde_json::{Value, json};
 
 /// The pod label that holds the generation of the template.

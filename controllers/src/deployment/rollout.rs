@@ -1,6 +1,6 @@
 //! Computes the next replica count of each ReplicaSet, for rolling updates and for scaling a Deployment.
-use api::injected_bugs::{Bug, injected};
 use api::unstructured::{at, number, share, text};
+use model::injected_bugs::{Bug, injected};
 use serde_json::Value;
 
 /// The replica counts of one ReplicaSet.

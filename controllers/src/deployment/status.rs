@@ -2,8 +2,8 @@
 use super::rollout::RolloutLimits;
 use crate::limits::PROGRESS_SECONDS;
 use api::kinds::conditions::{StatusCondition, find, put, touch};
-use api::revision::Millis;
 use api::unstructured::{flag, number, set, text};
+use model::revision::Millis;
 use serde_json::Value;
 
 /// Sums over the statuses of the Deployment's ReplicaSets.

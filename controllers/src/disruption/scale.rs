@@ -1,8 +1,8 @@
 //! Computes a budget's expected pod count from the scale of the pods' controllers.
 use crate::framework::owner_lookup::{OwnerLookup, find};
 use crate::framework::pods::Pod;
-use api::object::Object;
 use api::unstructured::{at, list, number, text};
+use model::object::Object;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use store::view::View;

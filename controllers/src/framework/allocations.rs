@@ -1,7 +1,7 @@
 //! Releases the cluster IPs and node ports of the Services that controllers delete, as the API server does for clients.
 use crate::framework::writes::remove;
-use api::command::{Change, Write};
-use api::decision::Decision;
+use model::command::{Change, Write};
+use model::decision::Decision;
 use store::view::View;
 
 /// Makes each command that deletes an object delete the object's allocations too.
@@ -19,7 +19,7 @@ pub(super) fn add_releases(view: &View, mut decision: Decision) -> Decision {
             .filter_map(|key| Some(remove(view.get_key(&key)?)))
             .collect();
         // A larger command would be refused for ever, which is worse than an allocation that stays.
-        let capacity = api::limits::COMMAND_WRITES_MAX.saturating_sub(command.writes.len());
+        let capacity = model::limits::COMMAND_WRITES_MAX.saturating_sub(command.writes.len());
         command.writes.extend(releases.into_iter().take(capacity));
     }
     decision

@@ -1,6 +1,6 @@
 //! Recognizes the events of binding a pod. They come by the thousand, and most controllers need no decision for them.
 use api::kinds::core::pod::binding;
-use api::watch_event::WatchEvent;
+use model::watch_event::WatchEvent;
 use store::view::View;
 
 pub(crate) fn is_bind(event: &WatchEvent) -> bool {

@@ -1,7 +1,7 @@
 //! The interface of a controller: a name and three pure functions.
-use api::decision::Decision;
-use api::object::key::Key;
-use api::watch_event::WatchEvent;
+use model::decision::Decision;
+use model::object::key::Key;
+use model::watch_event::WatchEvent;
 use store::context::Context;
 use store::view::View;
 

@@ -4,11 +4,11 @@ use crate::framework::owner_references::{controlled, controller_reference, orpha
 use crate::framework::pods::hash_suffix;
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::limits::REVISION_HISTORY;
-use api::command::Write;
-use api::object::Object;
-use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::unstructured::{at, number, set, text, unset};
+use model::command::Write;
+use model::object::Object;
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Builds the writes for the Kubernetes Events that controllers record.
 use crate::framework::objects::body;
-use api::command::{Change, Condition, Write};
 use api::event_recorder::KubernetesEvent;
-use api::revision::Millis;
+use model::command::{Change, Condition, Write};
+use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 

@@ -4,8 +4,8 @@
 //! failures, and the delay starts at the pod's creation.
 use crate::framework::pods::Pod;
 use crate::limits::{FAILED_POD_WAIT_FIRST_MILLIS, FAILED_POD_WAIT_MAX_MILLIS};
-use api::revision::Millis;
 use api::unstructured::{annotation, set, unset};
+use model::revision::Millis;
 use serde_json::Value;
 
 /// The number of consecutive failures before this pod.

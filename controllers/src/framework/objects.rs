@@ -1,5 +1,5 @@
 //! Encoding and admission of the objects that controllers write.
-use api::object::Body;
+use model::object::Body;
 use serde_json::Value;
 use store::view::View;
 

@@ -1,8 +1,8 @@
 //! Resolves owner references to objects, for built-in and custom kinds.
 use crate::limits::OWNER_NAMESPACES;
-use api::object::Object;
-use api::object::key::Key;
 use api::unstructured::text;
+use model::object::Object;
+use model::object::key::Key;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;

@@ -1,9 +1,9 @@
 //! Builds and edits owner references, and finds the objects that a controller owns or may adopt.
-use api::object::Object;
-use api::object::facet::Owner;
-use api::object::key::Key;
 use api::selector::LabelSelector;
 use api::unstructured::{list, set, text};
+use model::object::Object;
+use model::object::facet::Owner;
+use model::object::key::Key;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;

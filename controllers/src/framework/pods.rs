@@ -1,12 +1,12 @@
 //! Reads the pod fields that controllers need, generates names, and builds pods from templates.
 use crate::framework::objects::admit;
 use crate::framework::writes::create;
-use api::command::{Change, Write};
 use api::kinds::core::pod::conditions::POD_READY;
-use api::object::key::Key;
-use api::object::{Body, Object, Uid};
-use api::revision::{Millis, Revision};
 use api::unstructured::{at, list, set};
+use model::command::{Change, Write};
+use model::object::key::Key;
+use model::object::{Body, Object, Uid};
+use model::revision::{Millis, Revision};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;

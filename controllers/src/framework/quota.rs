@@ -3,13 +3,13 @@
 //! `Controller::decision` adds the charge to the command that creates the object, so no controller can forget it.
 use crate::framework::events;
 use crate::limits::QUOTA_RETRY_MILLIS;
-use api::command::{Change, Condition, Write};
-use api::decision::{Decision, ProposedCommand};
 use api::event_recorder::KubernetesEvent;
-use api::object::key::Key;
-use api::object::{Body, Object};
 use api::quota::{ChargedObject, RESOURCE, charge};
-use api::revision::Millis;
+use model::command::{Change, Condition, Write};
+use model::decision::{Decision, ProposedCommand};
+use model::object::key::Key;
+use model::object::{Body, Object};
+use model::revision::Millis;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ fn created_body(write: &Write) -> Option<&Body> {
 
 /// Decodes a body. A controller encoded it, so this cannot fail.
 fn value(body: &Body) -> Value {
-    api::codec::json::value(&body.text).unwrap_or(Value::Null)
+    model::json::value(&body.text).unwrap_or(Value::Null)
 }
 
 fn charges(view: &View, writes: &[Write]) -> Result<Vec<Write>, String> {

@@ -1,6 +1,6 @@
 //! Requeues workloads when an input of admission changes, so that rejected pods are retried.
-use api::object::key::Key;
-use api::watch_event::{EventType, WatchEvent};
+use model::object::key::Key;
+use model::watch_event::{EventType, WatchEvent};
 use store::view::View;
 
 /// Returns the objects of `resource` whose pods admission may treat differently after this event.

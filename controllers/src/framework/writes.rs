@@ -2,14 +2,14 @@
 //! and finalizers, as in the API server.
 use crate::framework::objects::body;
 use crate::limits::{COMMAND_BYTES, SWEEP_WRITES};
-use api::command::{Change, Condition, Write};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::strategy::GraceSeconds;
-use api::object::Object;
-use api::object::key::Key;
-use api::record::write_size;
-use api::revision::Millis;
 use api::unstructured::{list, number, set, text, unset};
+use model::command::{Change, Condition, Write};
+use model::object::Object;
+use model::object::key::Key;
+use model::record::write_size;
+use model::revision::Millis;
 use serde_json::Value;
 
 /// Creates an object under the namespace and name in `value`. Returns `None` if it cannot be encoded.

@@ -2,8 +2,8 @@
 //! change of leader.
 use super::metric::Tolerance;
 use api::quantity::thousandths;
-use api::revision::Millis;
 use api::unstructured::{annotation, at, list, set, text};
+use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

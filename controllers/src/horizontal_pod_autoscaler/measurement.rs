@@ -1,6 +1,6 @@
 //! A measurement of an autoscaler's pods, as it is stored in the autoscaler. It holds sums, so its size does not grow with the pods.
-use api::revision::Millis;
 use api::unstructured::{annotation, set};
+use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -5,9 +5,9 @@ use api::kinds::autoscaling::horizontal_pod_autoscaler::source_field;
 use api::kinds::conditions;
 use api::kinds::core::pod::conditions::POD_READY;
 use api::quantity::{canonical, thousandths};
-use api::revision::Millis;
 use api::unstructured::{at, list, text};
-use api::usage::Sample;
+use model::revision::Millis;
+use model::usage::Sample;
 use serde_json::{Value, json};
 
 /// For this long after a pod's start, its CPU usage counts only while it is ready.

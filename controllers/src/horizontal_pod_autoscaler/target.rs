@@ -1,15 +1,15 @@
 //! Reads and writes the scale of an autoscaler's target: an object of any built-in or custom kind with a scale subresource.
 use crate::framework::writes::replace;
 use crate::framework::{owner_lookup, selectors};
-use api::command::Write;
 use api::kind::Kind;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use api::object::Object;
-use api::revision::Millis;
 use api::selector::LabelSelector;
 use api::server_side_apply::schema_path::SchemaPath;
 use api::server_side_apply::{FieldManager, record_update};
 use api::unstructured::{at, bump_generation, set, text};
+use model::command::Write;
+use model::object::Object;
+use model::revision::Millis;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;

@@ -1,7 +1,7 @@
 //! The proxy's ServiceAccount and roles. It may read its table, EndpointSlices, and the Secrets that the table names.
 use crate::framework::writes::{create, remove, replace};
-use api::command::Write;
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE, RouteTable};
+use model::command::Write;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use store::view::View;

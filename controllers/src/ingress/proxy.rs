@@ -2,13 +2,13 @@
 use crate::framework::objects::admit;
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::admission::request::{AdmissionRequest, Operation};
-use api::command::Write;
 use api::kinds::core::service;
 use api::kinds::networking::ingress::route_table::{HTTP_PORT, HTTPS_PORT, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR};
-use api::object::Object;
 use api::parts::{self, Choice, Part};
 use api::unstructured::{annotation, at, bump_generation, list, set, text};
 use api::user::UserInfo;
+use model::command::Write;
+use model::object::Object;
 use serde_json::{Value, json};
 use store::context::Context;
 use store::view::View;

@@ -1,7 +1,7 @@
 //! Merges Ingresses into one routing table, and explains each rule that cannot be served.
 use api::kinds::networking::ingress::route_table::{PathRoute, RouteTable, ServiceBackend, TlsSecret};
-use api::object::Object;
 use api::unstructured::{at, list, text};
+use model::object::Object;
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,8 +3,8 @@
 //! Kubernetes keeps this state in memory. Here it is an annotation of the Job, and uses the log's timestamps instead of
 //! a node's clock.
 use crate::limits::{JOB_WAIT_FIRST_MILLIS, JOB_WAIT_MAX_MILLIS};
-use api::revision::Millis;
 use api::unstructured::{annotation, set, unset};
+use model::revision::Millis;
 use serde_json::Value;
 
 /// How many pods failed since one succeeded, and when the last was counted.

@@ -6,9 +6,9 @@ use super::backoff;
 use super::failure_policy::{FailureAction, action_for};
 use super::pods::JobPod;
 use super::spec::JobSpec;
-use api::object::key::Key;
-use api::revision::Millis;
 use api::unstructured::{annotation, set};
+use model::object::key::Key;
+use model::revision::Millis;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -127,8 +127,8 @@ pub(super) fn with_failure_time(job_pod: &JobPod, now: Millis) -> Option<Value> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::object::Uid;
-    use api::revision::Revision;
+    use model::object::Uid;
+    use model::revision::Revision;
     use serde_json::json;
     use std::sync::Arc;
 

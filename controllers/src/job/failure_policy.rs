@@ -1,7 +1,7 @@
 //! Evaluates `spec.podFailurePolicy` (KEP-3329). The first matching rule gives the action for a failed pod.
 use super::pods::JobPod;
-use api::object::Object;
 use api::unstructured::{at, list, text};
+use model::object::Object;
 use serde_json::Value;
 
 /// The condition reason of a Job that a `FailJob` rule failed.

@@ -5,10 +5,10 @@
 use super::pods::{JobPod, TRACKING};
 use super::reconcile::JobSync;
 use crate::framework::writes::{begin_deletion, drop_finalizer};
-use api::decision::Decision;
 use api::kinds::conditions::{StatusCondition, find, is_true, put};
-use api::revision::Millis;
 use api::unstructured::{set, text};
+use model::decision::Decision;
+use model::revision::Millis;
 use serde_json::Value;
 
 const MET: &str = "SuccessCriteriaMet";

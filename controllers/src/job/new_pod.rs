@@ -4,8 +4,8 @@ use super::indexes::INDEX;
 use super::pods;
 use crate::framework::owner_references::controller_reference;
 use crate::framework::pods::{from_template, generate_name};
-use api::object::Object;
 use api::unstructured::{at, list, set};
+use model::object::Object;
 use serde_json::{Value, json};
 use store::view::View;
 

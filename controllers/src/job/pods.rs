@@ -1,8 +1,8 @@
 //! A Job's pods: their state, and the finalizer that marks them as not yet counted.
 use super::indexes;
 use crate::framework::pods::Pod;
-use api::object::Object;
 use api::unstructured::{list, set};
+use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;
 

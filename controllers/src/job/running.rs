@@ -8,8 +8,8 @@ use super::reconcile::JobSync;
 use crate::framework::writes::{create, replace};
 use crate::limits::BURST_PODS;
 use api::kinds::conditions::{StatusCondition, is_true, put};
-use api::revision::Millis;
 use api::unstructured::{set, text};
+use model::revision::Millis;
 use std::collections::BTreeSet;
 
 const SUSPENDED: &str = "Suspended";

@@ -1,6 +1,6 @@
 //! Reads a Job's spec, and generates its selector and pod labels.
-use api::object::Object;
 use api::unstructured::{at, flag, number, set, text};
+use model::object::Object;
 use serde_json::{Value, json};
 
 /// The pod labels for the Job's uid and name, each also in its form from before Kubernetes 1.27.

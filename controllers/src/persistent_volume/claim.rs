@@ -3,18 +3,18 @@ use super::report::{normal, report, warning};
 use crate::framework::writes::replace;
 use crate::limits::PROVISION_RETRY_MILLIS;
 use api::admission::default_storage_class::default_class;
-use api::decision::Decision;
 use api::kinds::conditions;
 use api::kinds::core::persistent_volume::source_name;
 use api::kinds::core::pod::references::volume_claims;
-use api::object::Object;
-use api::revision::Millis;
 use api::unstructured::{annotation, at, list, set, text};
 use api::volume_binding::objects::{
     BIND_COMPLETED, Claim, Class, SELECTED_NODE, VOLUMES, Volume, may_use_claims, remove_annotation,
     wants_default_class,
 };
 use api::volume_binding::{check_owner, local_path};
+use model::decision::Decision;
+use model::object::Object;
+use model::revision::Millis;
 use serde_json::Value;
 use std::sync::Arc;
 use store::context::Context;
@@ -170,7 +170,7 @@ fn provision(context: Context<'_>, claim: &Claim, class: &Class, node: Option<&O
 /// Chooses a ready node without taints for a class that does not wait for a pod. A hash spreads the claims.
 fn any_node<'a>(view: &'a View, claim: &Claim, class: &Class) -> Option<&'a Object> {
     let mut nodes: Vec<&Object> = view.list("nodes", None).map(Arc::as_ref).filter(|node| class.allows(node)).collect();
-    nodes.sort_by_cached_key(|node| api::object::hash(&claim.object.key, node.key.name.as_bytes()));
+    nodes.sort_by_cached_key(|node| model::object::hash(&claim.object.key, node.key.name.as_bytes()));
     nodes.into_iter().find(|node| {
         let node = node.value();
         conditions::is_true(&node, "Ready") && list(&node, "/spec/taints").is_empty()

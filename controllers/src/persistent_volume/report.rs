@@ -1,8 +1,8 @@
 //! Builds the decisions that consist of some writes and one Event about a claim or a volume.
 use crate::framework::events;
-use api::command::Write;
-use api::decision::Decision;
 use api::event_recorder::KubernetesEvent;
+use model::command::Write;
+use model::decision::Decision;
 use serde_json::Value;
 use store::context::Context;
 

@@ -5,13 +5,13 @@
 use super::report::{normal, report, warning};
 use crate::framework::writes::{begin_deletion_as, drop_finalizer, replace, without_finalizer};
 use api::admission::storage_object_in_use_protection::VOLUME;
-use api::decision::Decision;
 use api::kinds::core::persistent_volume::{RECLAIM_NODE, RECLAIMED, bound_claim, source_name};
 use api::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER;
-use api::revision::Millis;
 use api::unstructured::{annotation, set, text, unset};
 use api::volume_binding::local_path::{self, FINALIZER};
 use api::volume_binding::objects::{BOUND_BY_CONTROLLER, Claim, PROVISIONED_BY, Volume, remove_annotation, set_phase};
+use model::decision::Decision;
+use model::revision::Millis;
 use serde_json::Value;
 use store::context::Context;
 use store::view::View;

@@ -1,8 +1,8 @@
 //! Chooses the nodes whose addresses a load balancer has.
 use crate::limits::LOAD_BALANCER_NODES;
-use api::object::Object;
 use api::unstructured::{list, text};
 use core::net::Ipv4Addr;
+use model::object::Object;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;

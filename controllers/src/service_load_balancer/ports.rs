@@ -1,11 +1,11 @@
 //! Claims the ports of load balancers. A claim has the same form as the record of a node port.
 use crate::framework::writes::{create, remove};
 use crate::limits::LOAD_BALANCER_PORTS;
-use api::command::Write;
 use api::kinds::core::service::allocation::{self, NODE_PORTS, PORTS};
-use api::object::Object;
-use api::object::key::Key;
 use api::unstructured::{annotation, list, set, text};
+use model::command::Write;
+use model::object::Object;
+use model::object::key::Key;
 use serde_json::{Value, json};
 use store::view::View;
 

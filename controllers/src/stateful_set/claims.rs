@@ -5,10 +5,10 @@ use super::identity::{KIND, RESOURCE as SETS};
 use crate::framework::objects::admit;
 use crate::framework::owner_references::controller_reference;
 use crate::framework::writes::{create, replace};
-use api::command::Write;
-use api::object::Object;
-use api::object::key::Key;
 use api::unstructured::{at, list, set, text, unset};
+use model::command::Write;
+use model::object::Object;
+use model::object::key::Key;
 use serde_json::{Value, json};
 use store::view::View;
 

@@ -2,8 +2,8 @@
 use crate::framework::controller_revisions::RevisionOwner;
 use crate::framework::owner_references::controller_reference;
 use crate::framework::pods::from_template;
-use api::object::Object;
 use api::unstructured::{set, text};
+use model::object::Object;
 use serde_json::Value;
 use store::view::View;
 

@@ -5,12 +5,12 @@
 pub mod daemons;
 pub mod jobs;
 
-use api::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
-use api::decision::{Decision, ProposedCommand};
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
 use controllers::framework::controller::Controller;
+use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
+use model::decision::{Decision, ProposedCommand};
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use store::apply::apply;

@@ -5,8 +5,8 @@ use crate::limits::{AUTHORITY_DAYS, NEW_NODE_DAYS, NODE_DAYS, PERSON_DAYS, SERVE
 use crate::peer::{MEMBER_PURPOSE, NEW_NODE_PURPOSE, NODE_GROUP, NODE_PREFIX, check_name};
 use crate::stateless_reset::ResetSecret;
 use crate::x509_name;
-use api::reserved_names::{AGENT_PURPOSE, MEMBER_PREFIX, MEMBER_SERVER_NAME};
-use api::revision::Millis;
+use model::reserved_names::{AGENT_PURPOSE, MEMBER_PREFIX, MEMBER_SERVER_NAME};
+use model::revision::Millis;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PublicKeyData, SubjectPublicKeyInfo,

@@ -4,8 +4,8 @@ use crate::authority::Authority;
 use crate::error::LinkError;
 use crate::peer::{NODE_GROUP, NODE_PREFIX};
 use crate::x509_name;
-use api::reserved_names::{MEMBER_SERVER_NAME, is_member_host};
-use api::revision::Millis;
+use model::reserved_names::{MEMBER_SERVER_NAME, is_member_host};
+use model::revision::Millis;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType, SubjectPublicKeyInfo};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -115,7 +115,7 @@ impl Authority {
         let (_, request) = X509CertificationRequest::from_der(&block.contents).map_err(|why| bad(why.to_string()))?;
         request.verify_signature().map_err(|why| bad(why.to_string()))?;
         let asked = &request.certification_request_info;
-        if api::reserved_names::in_subject(asked.subject.as_raw()) {
+        if model::reserved_names::in_subject(asked.subject.as_raw()) {
             return Err(bad("names that begin with system:rutter: are reserved for members of the cluster".to_owned()));
         }
         let hosts = hosts(&request);

@@ -25,7 +25,7 @@ pub enum FromNode {
     /// server. Answered by `Token` with the same `id`.
     Token { id: u64, namespace: String, pod: String, uid: String, audience: String, seconds: u64 },
     /// The CPU and memory usage of the node and its pods. It is not answered.
-    Usage(api::usage::UsageReport),
+    Usage(model::usage::UsageReport),
     /// Keeps the session alive and measures the round trip.
     Ping { sent: u64 },
 }

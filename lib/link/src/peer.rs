@@ -1,6 +1,6 @@
 //! Identifies a session's peer from its certificate, which TLS has already verified.
 use crate::error::LinkError;
-use api::reserved_names::MEMBER_PREFIX;
+use model::reserved_names::MEMBER_PREFIX;
 use rustls_pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
 

@@ -333,7 +333,7 @@ fn transport(streams: u32, keep_alive: bool) -> Result<TransportConfig, LinkErro
 mod tests {
     use super::*;
     use crate::authority::{Authority, CertificateSubject};
-    use api::revision::Millis;
+    use model::revision::Millis;
 
     /// Unfinished handshakes, as from spoofed packets, do not block other peers: those pass address validation first.
     #[tokio::test(flavor = "multi_thread")]

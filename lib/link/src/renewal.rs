@@ -1,7 +1,7 @@
 //! Decides when a certificate must be renewed. The caller provides the time.
 use crate::limits::{NODE_DAYS, NODE_RENEWAL_DAYS};
 use crate::peer::is_new_node;
-use api::revision::Millis;
+use model::revision::Millis;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 

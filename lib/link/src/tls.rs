@@ -2,7 +2,7 @@
 //! machine.
 use crate::authority::{AuthorityPin, Identity};
 use crate::error::LinkError;
-use api::reserved_names::MEMBER_SERVER_NAME;
+use model::reserved_names::MEMBER_SERVER_NAME;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};

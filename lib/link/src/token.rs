@@ -5,9 +5,9 @@
 //! to forge a token.
 use crate::authority::{AuthorityPin, TokenKey};
 use crate::error::LinkError;
-use api::revision::Millis;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use model::revision::Millis;
 
 /// The role in which a token lets a machine join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,4 @@
 //! Tests of sessions over loopback QUIC and in memory: authentication, calls, streams and misbehaving peers.
-use api::revision::Millis;
 use link::authority::{Authority, CertificateSubject, Identity, Key, cluster_of};
 use link::error::LinkError;
 use link::limits::{FRAME_BYTES_MAX, IDLE_MAX, JOIN_FRAME_BYTES_MAX};
@@ -7,6 +6,7 @@ use link::peer::Peer;
 use link::quic::Endpoint;
 use link::session::Session;
 use link::token::{Role, Token};
+use model::revision::Millis;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -4,10 +4,10 @@ use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX};
 use crate::pod::backoff::doubling;
 use crate::pod::spec::{Pod, Volume};
 use api::kinds::core::persistent_volume::reclaim_node;
-use api::object::facet::labels;
 use api::unstructured::{list, text};
 use api::volume_binding::local_path;
 use api::volume_binding::objects::{CLAIMS, VOLUMES, affinity_matches};
+use model::object::facet::labels;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

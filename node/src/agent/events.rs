@@ -2,7 +2,7 @@
 //! (client-go: `EventCorrelator`). Pure.
 use crate::limits::{EVENT_EVERY, EVENTS_BURST};
 use crate::pod::spec::{Container, Pod};
-use api::revision::Millis;
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;

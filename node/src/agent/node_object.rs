@@ -5,8 +5,8 @@ use super::pressure::Pressure;
 use crate::image::architecture;
 use crate::limits::{NODE_IMAGE_NAMES_MAX, NODE_IMAGES_MAX, PODS_MAX};
 use crate::runtime::{ImageInfo, RuntimeInfo};
-use api::revision::Millis;
 use api::volume_binding::local_path::STORAGE_DIRECTORY;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// Bytes of memory that are reserved for the system and not allocatable to pods.

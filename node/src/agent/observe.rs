@@ -1,7 +1,7 @@
 //! Converts a runtime listing into the observed state of a pod. Pure.
 use crate::pod::observed::{ContainerRun, ContainerState, Exit, Observed, ObservedSandbox};
 use crate::runtime::{ContainerView, SandboxView, User};
-use api::injected_bugs::{Bug, injected};
+use model::injected_bugs::{Bug, injected};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

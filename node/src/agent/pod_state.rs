@@ -12,7 +12,7 @@ use crate::pod::probe;
 use crate::pod::spec::Pod;
 use crate::pod::storage;
 use crate::runtime::RuntimeError;
-use api::injected_bugs::{Bug, injected};
+use model::injected_bugs::{Bug, injected};
 use serde_json::Value;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 use super::health::with_timeout;
 use super::pressure::ResourceMeter;
 use crate::runtime::{ContainerStats, Counters, Runtime};
-use api::usage::{Sample, Usage, UsageReport};
 use link::message::FromNode;
+use model::usage::{Sample, Usage, UsageReport};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

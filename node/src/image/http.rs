@@ -94,9 +94,9 @@ fn roots(bundles: &[PathBuf]) -> RootCertStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::revision::Millis;
     use http_body_util::BodyExt as _;
     use link::authority::{Authority, CertificateSubject};
+    use model::revision::Millis;
     use rustls::pki_types::PrivateKeyDer;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};

@@ -1,5 +1,5 @@
 //! Reads and validates the certificates of TLS Secrets.
-use api::revision::Millis;
+use model::revision::Millis;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;

@@ -1,8 +1,8 @@
 //! Admits pods to this node: resources, node affinity, host ports, `NoExecute` taints (kubelet:
 //! `lifecycle/predicate.go`). Pure.
 //! Rutter's scheduler has not checked pods that were bound by `spec.nodeName` or by another scheduler.
-use api::object::facet;
 use api::scheduling::{self, HostPort, host_ports};
+use model::object::facet;
 use serde_json::Value;
 
 /// The reason and message in the status of a rejected pod.

@@ -5,8 +5,8 @@ use super::probe::{self, ProbeKind};
 use super::resources::{Limits, limits};
 use super::spec::{Container, Pod};
 use crate::limits::STOP_GRACE_MIN;
-use api::injected_bugs::{Bug, injected};
-use api::revision::Millis;
+use model::injected_bugs::{Bug, injected};
+use model::revision::Millis;
 
 /// One step of a plan. A running action is recorded in `Observed::busy` or `Observed::stopping`, so it never starts
 /// twice.

@@ -12,7 +12,7 @@ use api::kinds::core::pod::conditions::{
     CONTAINERS_READY, INITIALIZED, POD_READY, POD_READY_TO_START_CONTAINERS, POD_RESIZE_IN_PROGRESS,
     POD_RESIZE_PENDING, POD_SCHEDULED,
 };
-use api::revision::Millis;
+use model::revision::Millis;
 use serde_json::{Map, Value, json};
 
 /// Facts about the node that appear in every pod's status.

@@ -2,7 +2,7 @@
 //! and an unterminated last line are tagged `P`.
 use crate::limits::{LOG_FILE_MAX, LOG_LINE_MAX};
 use crate::runtime::container_log;
-use api::revision::Millis;
+use model::revision::Millis;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Decodes a CRI log into plain text: joins partial records and applies the client's options. Pure.
 use crate::limits::LOG_JOIN_MAX;
-use api::revision::Millis;
+use model::revision::Millis;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogOptions {

@@ -2,7 +2,7 @@
 //! to it, and a symlink through `..data` for each name. Programs rely on this layout.
 use super::mount;
 use crate::pod::volume_files::{File, Files};
-use api::revision::Millis;
+use model::revision::Millis;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, symlink};

@@ -6,8 +6,8 @@ use crate::pod::resize::Allocation;
 use crate::pod::{is_finished, node_name, scheduling_gates};
 use crate::profile::configuration::is_config_map;
 use api::kinds::scheduling::pod_group;
-use api::object::{Object, raw};
-use api::watch_event::{EventType, WatchEvent};
+use model::object::{Object, raw};
+use model::watch_event::{EventType, WatchEvent};
 
 pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
     let (key, object) = (&event.object.key, &*event.object);

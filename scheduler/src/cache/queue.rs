@@ -5,7 +5,7 @@
 use crate::cluster::edit_entry;
 use crate::id::Id;
 use crate::pod::PodInfo;
-use api::object::key::Key;
+use model::object::key::Key;
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 use crate::id::Id;
 use crate::pod::PodInfo;
 use crate::pod::resources::Resources;
-use api::object::{Object, raw};
 use api::scheduling::{Taint, taints};
+use model::object::{Object, raw};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;

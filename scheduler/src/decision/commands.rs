@@ -8,10 +8,10 @@ use crate::limits::{
 };
 use crate::pod::{PodInfo, nominated_node_name, obstacle};
 use crate::preemption::Budgets;
-use api::command::Write;
-use api::decision::Decision;
-use api::object::key::Key;
-use api::revision::Millis;
+use model::command::Write;
+use model::decision::Decision;
+use model::object::key::Key;
+use model::revision::Millis;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::context::Context;

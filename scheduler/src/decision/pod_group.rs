@@ -6,10 +6,10 @@ use super::writes;
 use crate::cache::queue::Queue;
 use crate::cluster::node::Presence;
 use crate::pod::PodInfo;
-use api::command::Write;
 use api::kinds::scheduling::pod_group::min_count;
-use api::object::Object;
-use api::object::key::Key;
+use model::command::Write;
+use model::object::Object;
+use model::object::key::Key;
 use std::sync::Arc;
 
 /// A PodGroup that is missing, names several schedulers, or has fewer bound pods than its `minCount`.

@@ -5,17 +5,17 @@ use crate::pod::template::DEFAULT_SCHEDULER;
 use crate::pod::{PodInfo, obstacle};
 use crate::preemption::PREEMPTED;
 use crate::profile::configuration::Configuration;
-use api::command::{Change, Condition, Write};
 use api::event_recorder::{KubernetesEvent, reference};
-use api::injected_bugs::{Bug, injected};
 use api::kinds::conditions::{self, StatusCondition};
 use api::kinds::core::pod::binding;
 use api::kinds::core::pod::conditions::{POD_SCHEDULED, mark_disrupted};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::scheduling::pod_group::POD_GROUP_SCHEDULED;
-use api::object::Object;
-use api::record::write_size;
 use api::unstructured::{number, set, unset};
+use model::command::{Change, Condition, Write};
+use model::injected_bugs::{Bug, injected};
+use model::object::Object;
+use model::record::write_size;
 use serde_json::Value;
 use store::context::Context;
 
@@ -138,7 +138,7 @@ fn record(Context { view, now, .. }: Context<'_>, about: &Value, event: Kubernet
 
 pub(super) fn fit_one_command(writes: &[Write]) -> bool {
     let bytes = writes.iter().map(write_size);
-    writes.len() <= api::limits::COMMAND_WRITES_MAX && bytes.sum::<usize>() <= crate::limits::COMMAND_BYTES_MAX
+    writes.len() <= model::limits::COMMAND_WRITES_MAX && bytes.sum::<usize>() <= crate::limits::COMMAND_BYTES_MAX
 }
 
 pub(super) fn changes_object(context: Context<'_>, write: &Write) -> bool {

@@ -7,7 +7,7 @@ use crate::id::Id;
 use crate::pod::PodInfo;
 use crate::pod::resources::Resources;
 use crate::topology::{Counter, Query};
-use api::object::key::Key;
+use model::object::key::Key;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy)]

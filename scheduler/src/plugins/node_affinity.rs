@@ -6,8 +6,8 @@ use crate::class::Class;
 use crate::cluster::node::NodeInfo;
 use crate::limits::SCORE_MAX;
 use crate::profile::Plugin;
-use api::injected_bugs::{Bug, injected};
 use api::scheduling::{Taint, UNSCHEDULABLE, tolerated};
+use model::injected_bugs::{Bug, injected};
 
 /// Passes each reason against the node to `refuse`, and stops at its first error.
 pub(super) fn filter<E>(

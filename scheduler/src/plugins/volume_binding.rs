@@ -6,10 +6,10 @@ use crate::cluster::{Cluster, add_count};
 use crate::id::Id;
 use crate::pod::PodInfo;
 use crate::profile::{Plugin, Profile};
-use api::object::key::Key;
 use api::unstructured::{list, number, text};
 use api::volume_binding::objects::{CLASSES, VOLUMES, class_name};
 use api::volume_binding::{Blocked, CSI_NODES, PodVolumes, Taken, WRONG_ZONE};
+use model::object::key::Key;
 use std::collections::BTreeMap;
 use store::view::View;
 

@@ -2,7 +2,7 @@
 //!
 //! A template is decoded from this copy alone, so it cannot depend on a field in which its pods differ.
 use super::resize::Allocation;
-use api::object::{Object, raw};
+use model::object::{Object, raw};
 use serde_json::Value;
 
 #[derive(Default)]

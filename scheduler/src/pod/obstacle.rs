@@ -1,8 +1,8 @@
 //! Properties of a pod that keep it pending, whichever nodes exist.
 use super::PodInfo;
 use crate::limits::{CLAIMS_MAX, POD_BYTES_MAX};
-use api::limits::POD_TOPOLOGY_RULES_MAX;
-use api::object::Object;
+use model::limits::POD_TOPOLOGY_RULES_MAX;
+use model::object::Object;
 
 pub(crate) const TOO_LARGE: &str = "the pod is too close to the size limit of objects to be scheduled; make it smaller";
 

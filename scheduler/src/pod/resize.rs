@@ -2,9 +2,9 @@
 //! spec and in its status, or with the status alone if the node has found the resize infeasible.
 use api::kinds::core::pod::conditions::POD_RESIZE_PENDING;
 use api::kinds::core::pod::resources::{amounts, container_requests};
-use api::object::{Object, raw};
 use api::quantity::Amounts;
 use api::unstructured::{list, set};
+use model::object::{Object, raw};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -40,14 +40,14 @@ impl<'a> Allocation<'a> {
 
     /// Returns the JSON of the pod's template with the requests that count.
     pub(super) fn apply(&self, pod: &Object, template: &[u8]) -> Option<Vec<u8>> {
-        let mut template = api::codec::json::value(template)?;
+        let mut template = model::json::value(template)?;
         for list in ["containers", "initContainers"] {
             let originals = raw::items(raw::get(&pod.bytes, &["spec", list]).unwrap_or_default());
             for (container, original) in template["spec"][list].as_array_mut().into_iter().flatten().zip(originals) {
                 let Some(held) = raw::get(original, &["name"]).and_then(|name| self.containers.get(name)) else {
                     continue;
                 };
-                let held = held.iter().filter_map(|json| api::codec::json::value((*json)?)).map(|list| amounts(&list));
+                let held = held.iter().filter_map(|json| model::json::value((*json)?)).map(|list| amounts(&list));
                 let requests = largest(held.chain((!self.infeasible).then(|| container_requests(container))));
                 set(container, &["resources"], Value::from_iter([("requests", requests)]));
             }

@@ -151,7 +151,7 @@ impl Templates {
             self.by_json.retain(|_, template| Arc::strong_count(template) > 1);
             self.used = self.by_json.len();
         }
-        let template = Arc::new(Template::read(Id::of_text(json), &api::codec::json::value(json).unwrap_or_default()));
+        let template = Arc::new(Template::read(Id::of_text(json), &model::json::value(json).unwrap_or_default()));
         self.by_json.insert(json.into(), template.clone());
         template
     }

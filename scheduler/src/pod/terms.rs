@@ -1,10 +1,10 @@
 //! The parts of a pod that select other pods or nodes: affinity terms and topology spread constraints.
 use crate::id::Id;
-use api::object::Object;
-use api::object::facet::Facet;
 use api::scheduling::term_matches;
 use api::selector::{LabelSelector, Operator, Requirement};
 use api::unstructured::{list, text};
+use model::object::Object;
+use model::object::facet::Facet;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The terms or constraints that are read from a pod. One more than the limit shows that the pod exceeds it.
-pub(super) const RULES_READ_MAX: usize = api::limits::POD_TOPOLOGY_RULES_MAX + 1;
+pub(super) const RULES_READ_MAX: usize = model::limits::POD_TOPOLOGY_RULES_MAX + 1;
 
 /// The Namespace objects by name.
 pub(crate) type Namespaces = BTreeMap<Arc<str>, Arc<Object>>;

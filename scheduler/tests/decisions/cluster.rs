@@ -1,8 +1,8 @@
 //! A store with a scheduler, and builders of objects.
-use api::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
-use api::decision::Decision;
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
+use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
+use model::decision::Decision;
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
 use scheduler::Cache;
 use scheduler::explanation::Explanation;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Compares the scheduler with the recorded answers of kube-scheduler 1.36. `tools/scripts/kube-scheduler/` draws the clusters
 //! and holds the recording.
 use crate::cluster::TestCluster;
-use api::object::key::Key;
-use api::revision::Millis;
+use model::object::key::Key;
+use model::revision::Millis;
 use scheduler::explanation::{Explanation, NodeExplanation};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

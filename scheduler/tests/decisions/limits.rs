@@ -1,6 +1,6 @@
 //! Tests of pods that exceed a limit. They get a message, and do not harm other pods.
 use crate::cluster::*;
-use api::limits::OBJECT_BYTES_MAX;
+use model::limits::OBJECT_BYTES_MAX;
 use serde_json::{Value, json};
 
 /// Pads the pod to `spare` bytes below the size limit.

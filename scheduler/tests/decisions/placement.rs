@@ -1,6 +1,6 @@
 //! Tests of filters, scores, messages and the events that wake the scheduler.
 use crate::cluster::*;
-use api::command::Outcome;
+use model::command::Outcome;
 use proptest::prelude::*;
 use scheduler::Cache;
 use serde_json::{Value, json};
@@ -523,9 +523,9 @@ fn an_unschedulable_pod_does_not_hide_a_pod_with_another_index() {
 
 #[test]
 fn each_injected_bug_changes_the_decision() {
-    use api::injected_bugs::{Bug, ENABLED, inject};
+    use model::injected_bugs::{Bug, ENABLED, inject};
     if !ENABLED {
-        return eprintln!("SKIPPED each_injected_bug_changes_the_decision: it needs the feature api/injected-bugs");
+        return eprintln!("SKIPPED each_injected_bug_changes_the_decision: it needs the feature model/injected-bugs");
     }
     let mut world = TestCluster::new();
     let taints = json!([{"key": api::scheduling::UNSCHEDULABLE, "effect": "NoSchedule"}]);
@@ -535,7 +535,7 @@ fn each_injected_bug_changes_the_decision() {
         inject(bug);
         let commands = scheduler::decide(Context::of(&world.view()), &mut Cache::default()).commands;
         let binds = commands.iter().filter(|command| !command.note.contains("null")).count();
-        (binds, commands[0].writes[0].condition == api::command::Condition::Exists)
+        (binds, commands[0].writes[0].condition == model::command::Condition::Exists)
     };
     let bugs = [Some(Bug::ForgetsAssumed), Some(Bug::SchedulesOnCordoned), Some(Bug::BindsBlindly), None];
     assert_eq!(bugs.map(decide), [(2, false), (2, false), (1, true), (1, false)]);

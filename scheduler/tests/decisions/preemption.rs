@@ -1,6 +1,6 @@
 //! Tests of preemption: the command, the choice of victims and node, disruption budgets and nominations.
 use crate::cluster::*;
-use api::command::Outcome;
+use model::command::Outcome;
 use serde_json::{Value, json};
 
 /// Has nodes of four CPUs.

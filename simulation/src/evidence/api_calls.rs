@@ -1,7 +1,7 @@
 //! Records API requests and responses with their times: the history that is checked for linearizability. Simulated and
 //! real clients both use it.
 use crate::world::clock::Nanos;
-use api::object::key::Key;
+use model::object::key::Key;
 use serde_json::Value;
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,8 +1,8 @@
 //! Derives from the log, for each command, its actor, the view that it read and the changes that it made.
 use crate::evidence::log::{LogEvidence, Reference};
-use api::command::Outcome;
-use api::revision::Revision;
-use api::watch_event::WatchEvent;
+use model::command::Outcome;
+use model::revision::Revision;
+use model::watch_event::WatchEvent;
 use std::sync::Arc;
 use store::view::View;
 

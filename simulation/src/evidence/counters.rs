@@ -5,8 +5,8 @@ use super::log_calls::LogResult;
 use super::{Evidence, FAULT_PHASE, ProcessEvent, Transition, idle_period};
 use crate::scenario::Scenario;
 use crate::world::clock::Nanos;
-use api::command::Outcome;
-use api::watch_event::EventType;
+use model::command::Outcome;
+use model::watch_event::EventType;
 use std::collections::BTreeMap;
 
 const SECOND: Nanos = 1_000_000_000;
@@ -25,7 +25,7 @@ pub(crate) fn count(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> BT
         let made = events
             .iter()
             .filter(|event| event.event_type == EventType::Added && &*event.object.key.resource == "events");
-        let reason = |event: &&std::sync::Arc<api::watch_event::WatchEvent>| {
+        let reason = |event: &&std::sync::Arc<model::watch_event::WatchEvent>| {
             let field = |path: &str| event.object.facet.field(path).unwrap_or_default();
             field("involvedObject.kind") == "Job" && reasons.contains(&field("reason"))
         };
@@ -109,11 +109,11 @@ fn seconds_to_converge(scenario: &Scenario, evidence: &Evidence, time: Nanos) ->
 
 fn lease_changes(evidence: &Evidence) -> u64 {
     let (resource, namespace, name) = crate::workloads::LEASE;
-    let holder = |object: &api::object::Object| object.value()["spec"]["holderIdentity"].clone();
+    let holder = |object: &model::object::Object| object.value()["spec"]["holderIdentity"].clone();
     let ours =
-        |key: &api::object::key::Key| (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name);
+        |key: &model::object::key::Key| (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name);
     let events = evidence.members.reference.events.iter().filter(|event| ours(&event.object.key));
-    let changed = |event: &&std::sync::Arc<api::watch_event::WatchEvent>| {
+    let changed = |event: &&std::sync::Arc<model::watch_event::WatchEvent>| {
         event.before.as_ref().is_some_and(|before| holder(before) != holder(&event.object))
     };
     events.filter(changed).count() as u64

@@ -3,9 +3,9 @@
 use crate::evidence::log_calls::LogHistory;
 use crate::world::Panicked;
 use crate::world::trace::Node;
-use api::command::{CommandId, Entry, Outcome};
-use api::object::Object;
-use api::watch_event::{EventType, WatchEvent};
+use model::command::{CommandId, Entry, Outcome};
+use model::object::Object;
+use model::watch_event::{EventType, WatchEvent};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;

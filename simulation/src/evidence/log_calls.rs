@@ -1,10 +1,10 @@
 //! Records the calls and watches of the `log` workload, and the states that members published.
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
-use api::command::{Command, Outcome};
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::Revision;
+use model::command::{Command, Outcome};
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Revision;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use store::view::StateHash;

@@ -1,7 +1,7 @@
 //! Reads from a command what the scheduler did: the pods that it bound and the pods that it preempted.
 use super::commands::AppliedCommand;
-use api::object::Object;
-use api::watch_event::{EventType, WatchEvent};
+use model::object::Object;
+use model::watch_event::{EventType, WatchEvent};
 
 /// Returns the pod's node, or an empty string.
 pub(crate) fn node_of(pod: &Object) -> &str {

@@ -15,9 +15,9 @@ use super::convergence::workloads::{
 use crate::adapters::machine::Machine;
 use crate::faults::FaultTarget as _;
 use api::kinds::conditions;
-use api::object::Object;
-use api::object::uid::Uid;
 use api::unstructured::list;
+use model::object::Object;
+use model::object::uid::Uid;
 use node::runtime::ContainerView;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

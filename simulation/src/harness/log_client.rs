@@ -5,12 +5,12 @@ use crate::harness::log_endpoint::{LogEndpoints, LogRequest, LogResponse};
 use crate::world::World;
 use crate::world::random::RandomStream;
 use crate::world::trace::Node;
-use api::command::{Change, Command, CommandId, Outcome, Write};
-use api::object::Body;
-use api::object::facet::Facet;
-use api::object::key::Key;
-use api::revision::Revision;
 use consensus::{SubmitError, TransportError};
+use model::command::{Change, Command, CommandId, Outcome, Write};
+use model::object::Body;
+use model::object::facet::Facet;
+use model::object::key::Key;
+use model::revision::Revision;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -3,9 +3,9 @@ use crate::evidence::Evidence;
 use crate::evidence::commands;
 use crate::evidence::log::{LogEvidence, MemberLog, Record};
 use crate::world::trace::Node;
-use api::command::{Change, Command, CommandId, Condition, Entry, Write};
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
+use model::command::{Change, Command, CommandId, Condition, Entry, Write};
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

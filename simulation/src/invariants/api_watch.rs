@@ -1,8 +1,8 @@
 //! An API watch receives every matching event after its `resourceVersion` exactly once and in order. It may get 410
 //! Gone only if a member has short log retention.
 use crate::evidence::{ApiWatch, Evidence, ReceivedEvent};
-use api::object::Object;
-use api::watch_event::{EventType, WatchEvent};
+use model::object::Object;
+use model::watch_event::{EventType, WatchEvent};
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     evidence.watches.iter().try_for_each(|watched| check_watch(evidence, watched))

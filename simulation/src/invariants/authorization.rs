@@ -6,7 +6,7 @@ use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::commands::AppliedCommand;
 use crate::workloads::VERBS_NAMESPACE;
-use api::watch_event::{EventType, WatchEvent};
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

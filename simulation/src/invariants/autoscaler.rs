@@ -1,9 +1,9 @@
 //! A HorizontalPodAutoscaler respects its bounds and its stabilization window, whatever is measured and whichever member leads.
 use crate::evidence::Evidence;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use api::object::Object;
-use api::revision::Millis;
 use api::unstructured::{number, text};
+use model::object::Object;
+use model::revision::Millis;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 

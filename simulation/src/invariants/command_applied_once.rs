@@ -3,8 +3,8 @@
 //! Each written object contains its command's id, so the check does not depend on the store's deduplication.
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::LogOperation;
-use api::command::Outcome;
-use api::watch_event::EventType;
+use model::command::Outcome;
+use model::watch_event::EventType;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
@@ -47,8 +47,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 mod tests {
     use super::check;
     use crate::invariants::log_example;
-    use api::command::Outcome;
-    use api::revision::Revision;
+    use model::command::Outcome;
+    use model::revision::Revision;
     use std::sync::Arc;
 
     #[test]

@@ -4,10 +4,10 @@
 //! A command records only the revision that it read. Entries without writes advance the time but not the revision, so
 //! the check tries each view of that revision.
 use crate::evidence::Evidence;
-use api::command::{Command, Write};
-use api::object::key::Key;
-use api::revision::Revision;
 use control::controller_manager::reconciler::Reconciler;
+use model::command::{Command, Write};
+use model::object::key::Key;
+use model::revision::Revision;
 use std::collections::BTreeMap;
 use store::context::Context;
 use store::view::View;
@@ -85,8 +85,8 @@ fn reproduce(
 mod tests {
     use super::*;
     use crate::invariants::api_example::{LogBuilder, pod};
-    use api::decision::Decision;
     use controllers::framework::controller::Controller;
+    use model::decision::Decision;
 
     fn nothing(_: Context<'_>, _: &Key) -> Decision {
         Decision::idle()
@@ -94,8 +94,8 @@ mod tests {
 
     /// Reproduces the write of the test's second command.
     fn same(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
-        let change = api::command::Change::Put(api::kinds::body("pods", &pod("p", "n1", 1)).expect("a body"));
-        let write = Write { key: key.clone(), condition: api::command::Condition::Exists, change };
+        let change = model::command::Change::Put(api::kinds::body("pods", &pod("p", "n1", 1)).expect("a body"));
+        let write = Write { key: key.clone(), condition: model::command::Condition::Exists, change };
         if view.get_key(key).is_some() { Decision::one(vec![write], "") } else { Decision::idle() }
     }
 

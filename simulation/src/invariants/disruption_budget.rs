@@ -4,9 +4,9 @@
 //! then are ignored. The command that consumes the budget must also delete the pod.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
-use api::object::Object;
 use api::selector::LabelSelector;
-use api::watch_event::{EventType, WatchEvent};
+use model::object::Object;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

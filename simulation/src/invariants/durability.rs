@@ -2,7 +2,7 @@
 //! the log (Raft's leader completeness).
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::{LogOperation, LogResult};
-use api::command::Outcome;
+use model::command::Outcome;
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     for call in &evidence.history.calls {
@@ -40,8 +40,8 @@ mod tests {
     use super::check;
     use crate::evidence::log_calls::LogResult;
     use crate::invariants::log_example;
-    use api::command::Outcome;
-    use api::revision::Revision;
+    use model::command::Outcome;
+    use model::revision::Revision;
 
     #[test]
     fn violations_are_found() {

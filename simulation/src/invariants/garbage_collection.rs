@@ -6,8 +6,8 @@
 //! - After convergence, no object remains whose namespace or whose owners were all deleted.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
-use api::object::Object;
-use api::watch_event::EventType;
+use model::object::Object;
+use model::watch_event::EventType;
 use std::collections::{BTreeMap, BTreeSet};
 
 const COLLECTOR: &str = "system:controller:garbage";

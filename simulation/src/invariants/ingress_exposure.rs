@@ -2,9 +2,9 @@
 //! names it in the view of the decision.
 use crate::evidence::Evidence;
 use api::kinds::networking::ingress::route_table::{RouteTable, TABLE_KEY};
-use api::object::Object;
 use api::unstructured::{list, text};
-use api::watch_event::EventType;
+use model::object::Object;
+use model::watch_event::EventType;
 use std::collections::BTreeSet;
 use store::view::View;
 

@@ -2,8 +2,8 @@
 //! beyond `parallelism` and `completions`, and its result never changes after it has finished.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
-use api::object::Object;
-use api::watch_event::{EventType, WatchEvent};
+use model::object::Object;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

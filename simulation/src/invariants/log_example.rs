@@ -3,9 +3,9 @@ use crate::evidence::log::{FinalState, LogEvidence, MemberLog, Record, Recovery}
 use crate::evidence::log_calls::{LogCall, LogHistory, LogOperation, LogResult, LogWatch, ObservedState, ReadResult};
 use crate::harness::log_client::{RESOURCE, body, command};
 use crate::world::trace::Node;
-use api::command::{Change, CommandId, Condition, Entry, Write};
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
+use model::command::{Change, CommandId, Condition, Entry, Write};
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
 use store::watch::{Batch, WatchFilter};
 
 pub(crate) fn evidence() -> LogEvidence {

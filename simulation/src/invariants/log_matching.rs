@@ -27,7 +27,7 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 
 fn check_log(log: &MemberLog) -> Result<(), String> {
     let member = log.member.0;
-    let (mut term, mut time) = (0, api::revision::Millis(0));
+    let (mut term, mut time) = (0, model::revision::Millis(0));
     for (place, record) in log.records.iter().enumerate() {
         if record.index != log.records[0].index + place as u64 {
             return Err(format!("member {member} has a hole before index {}", record.index));
@@ -57,7 +57,7 @@ mod tests {
         hole.logs[0].records.remove(1);
         assert!(check(&hole).is_err_and(|found| found.contains("hole")));
         let mut back = good;
-        back.logs[2].records[3].entry.as_mut().expect("an entry").time = api::revision::Millis(1);
+        back.logs[2].records[3].entry.as_mut().expect("an entry").time = model::revision::Millis(1);
         assert!(check(&back).is_err_and(|found| found.contains("decreases")));
     }
 }

@@ -4,7 +4,7 @@
 //! this.
 use crate::evidence::Evidence;
 use crate::workloads::{COUNTER, LEASE};
-use api::object::Object;
+use model::object::Object;
 use serde_json::Value;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
@@ -14,7 +14,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name)
         };
         // A recreated object starts a new count.
-        if before.uid != event.object.uid || event.event_type == api::watch_event::EventType::Deleted {
+        if before.uid != event.object.uid || event.event_type == model::watch_event::EventType::Deleted {
             continue;
         }
         let (old, new) = (before.value(), event.object.value());

@@ -4,8 +4,8 @@
 //! The node is taken from the decision's view. Its pods are counted at the revision of the binding.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
-use api::object::Object;
-use api::watch_event::EventType;
+use model::object::Object;
+use model::watch_event::EventType;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

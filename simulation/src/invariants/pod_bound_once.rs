@@ -4,7 +4,7 @@ use crate::evidence::Evidence;
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let pods = evidence.members.reference.events.iter().filter(|event| &*event.object.key.resource == "pods");
     for event in pods {
-        let node = |pod: &api::object::Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
+        let node = |pod: &model::object::Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
         let Some(before) = event.before.as_ref() else { continue };
         let (was, is) = (node(before), node(&event.object));
         if !was.is_empty() && was != is {

@@ -4,7 +4,7 @@
 //! The check counts the pods that had nodes in the decision's view and those that the same command binds.
 use crate::evidence::Evidence;
 use crate::evidence::scheduling::{bound_pods, group_of, node_of};
-use api::object::Object;
+use model::object::Object;
 
 const GROUPS: &str = "podgroups.scheduling.k8s.io";
 

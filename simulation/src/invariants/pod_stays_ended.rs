@@ -1,7 +1,7 @@
 //! No container of a pod starts after its node has reported the pod's end, whatever the node's state file holds. The
 //! cluster reuses the pod's resources and name from then on. A forced deletion promises nothing: the node may not know of it.
 use crate::evidence::Evidence;
-use api::watch_event::EventType;
+use model::watch_event::EventType;
 use std::collections::BTreeMap;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {

@@ -4,9 +4,9 @@
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use crate::evidence::scheduling::{node_of, pod_changes, victims};
-use api::object::Object;
 use api::selector::LabelSelector;
-use api::watch_event::EventType;
+use model::object::Object;
+use model::watch_event::EventType;
 use store::view::View;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {

@@ -3,10 +3,10 @@
 //! Lowering a limit deletes nothing, and a write based on a view from before the limit existed is exempt. This check
 //! sums the usage independently of the production code.
 use crate::evidence::Evidence;
-use api::object::Object;
-use api::object::key::Key;
-use api::revision::Revision;
-use api::watch_event::{EventType, WatchEvent};
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Revision;
+use model::watch_event::{EventType, WatchEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
 const QUOTAS: &str = "resourcequotas";

@@ -41,7 +41,7 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 mod tests {
     use super::check;
     use crate::invariants::log_example;
-    use api::revision::Revision;
+    use model::revision::Revision;
 
     #[test]
     fn violations_are_found() {

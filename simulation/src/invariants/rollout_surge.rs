@@ -5,8 +5,8 @@
 //! - A rollout never removes more available pods than `maxUnavailable` allows.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
-use api::object::Object;
-use api::watch_event::{EventType, WatchEvent};
+use model::object::Object;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -124,7 +124,7 @@ impl ReplicaState {
         command: &AppliedCommand,
         resource: &str,
         namespace: &str,
-        owner: &api::object::facet::Owner,
+        owner: &model::object::facet::Owner,
         allows: impl Fn(&Object, &View) -> i64,
     ) -> i64 {
         let then = command.read.get(resource, namespace, &owner.name).filter(|object| object.uid.0 == owner.uid);

@@ -1,8 +1,8 @@
 //! A StatefulSet with `podManagementPolicy: OrderedReady` creates a pod only when all lower ordinals are ready, and
 //! deletes one only while no other is terminating. Each decision is checked against the view that it read.
 use crate::evidence::Evidence;
-use api::object::Object;
-use api::watch_event::{EventType, WatchEvent};
+use model::object::Object;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use store::view::View;
 

@@ -1,9 +1,9 @@
 //! A uid is never reused or changed. At any time, each cluster IP (KEP-1880), node port, load balancer port, pod CIDR
 //! and host port of a node belongs to at most one object. No Service gets the port of SSH.
 use crate::evidence::Evidence;
-use api::object::Object;
-use api::object::key::Key;
-use api::watch_event::EventType;
+use model::object::Object;
+use model::object::key::Key;
+use model::watch_event::EventType;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -99,7 +99,7 @@ mod tests {
         let mut evidence = builder.build();
         assert_eq!(check(&evidence), Ok(()));
         let mut again = (*evidence.members.reference.events[0]).clone();
-        again.revision = api::revision::Revision(9);
+        again.revision = model::revision::Revision(9);
         evidence.members.reference.events.push(std::sync::Arc::new(again));
         assert!(check(&evidence).is_err_and(|found| found.contains("have the uid")));
     }

@@ -3,11 +3,11 @@
 use crate::evidence::Evidence;
 use api::kinds::core::persistent_volume::bound_claim;
 use api::kinds::core::pod::references::volume_claims;
-use api::object::Object;
-use api::object::key::Key;
 use api::unstructured::text;
 use api::volume_binding::objects::{CLAIMS, VOLUMES, may_use_claims};
-use api::watch_event::EventType;
+use model::object::Object;
+use model::object::key::Key;
+use model::watch_event::EventType;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -5,8 +5,8 @@ use crate::evidence::log_calls::LogOperation;
 use crate::harness::log_client::{LogClient, RESOURCE, body};
 use crate::scenario::LOG_WORKLOAD;
 use crate::world::random::RandomStream;
-use api::command::{Change, CommandId, Condition, Write};
-use api::object::key::Key;
+use model::command::{Change, CommandId, Condition, Write};
+use model::object::key::Key;
 use serde_json::json;
 
 pub(super) const WORKLOAD: Workload = Workload {

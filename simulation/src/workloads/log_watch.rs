@@ -7,7 +7,7 @@ use crate::harness::log_endpoint::{LogEndpoints, LogRequest, LogResponse};
 use crate::world::World;
 use crate::world::random::RandomStream;
 use crate::world::trace::Node;
-use api::revision::Revision;
+use model::revision::Revision;
 use std::time::Duration;
 use store::watch::WatchFilter;
 use tokio::sync::mpsc;

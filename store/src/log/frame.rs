@@ -4,8 +4,8 @@
 //! `0 payload length u32 | 4 crc32c u32 | 8 batch u48 | 14 kind u8 | 15 flags u8 | 16 index u64 | 24 term u64 | 32 leader u64 |
 //! 40 time u64 | 48 chain [16] | 64 payload`. The checksum is over everything but itself, the padding included.
 use crate::limits::FRAME_BYTES_MAX;
-use api::revision::Millis;
 use bytes::Bytes;
+use model::revision::Millis;
 
 /// Bytes before the payload.
 pub const HEAD: usize = 64;
@@ -16,7 +16,7 @@ pub const ALIGN: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
-    /// An entry of commands: `api::record`.
+    /// An entry of commands: `model::record`.
     Normal = 1,
     /// Raft's empty entry at the start of a term.
     Blank = 2,

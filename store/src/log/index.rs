@@ -4,7 +4,7 @@ use crate::limits::{SEGMENT_INDEXES_MAX, SPARE_BYTES_MAX};
 use crate::log::error::LogError;
 use crate::log::frame::{self, ALIGN, ChainHash, Frame, FrameHeader, Kind, Position};
 use crate::log::segment::{SegmentHeader, close};
-use api::revision::Millis;
+use model::revision::Millis;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A segment file.

@@ -5,20 +5,20 @@
 //! decrements the count. The writer claims another slot without readers by compare-and-swap, writes it, and then
 //! updates `newest`. A reader that finds a claimed or unpublished slot starts again. Several writers would be safe, but
 //! the order of their values would be undefined.
-#[cfg(loom)]
+#[cfg(feature = "loom")]
 use loom::{
     cell::UnsafeCell,
     hint::spin_loop,
     sync::atomic::{AtomicUsize, Ordering},
 };
-#[cfg(not(loom))]
+#[cfg(not(feature = "loom"))]
 use std::{
     hint::spin_loop,
     sync::atomic::{AtomicUsize, Ordering},
 };
 
 /// There are more slots than readers that are likely to clone at once. loom uses two, to bound its search.
-const SLOTS: usize = if cfg!(loom) { 2 } else { 32 };
+const SLOTS: usize = if cfg!(feature = "loom") { 2 } else { 32 };
 
 /// Set in `Slot::readers` while the writer has the slot.
 const CLAIMED: usize = 1 << (usize::BITS - 1);
@@ -37,11 +37,11 @@ struct Slot<T> {
 }
 
 /// Has the interface of loom's cell: only a closure can access the value.
-#[cfg(not(loom))]
+#[cfg(not(feature = "loom"))]
 #[derive(Debug)]
 struct UnsafeCell<T>(std::cell::UnsafeCell<T>);
 
-#[cfg(not(loom))]
+#[cfg(not(feature = "loom"))]
 impl<T> UnsafeCell<T> {
     fn new(value: T) -> Self {
         Self(std::cell::UnsafeCell::new(value))
@@ -141,11 +141,11 @@ impl<T: Clone> ReadGuard<'_, T> {
 impl<T> Drop for ReadGuard<'_, T> {
     fn drop(&mut self) {
         // Release: pairs with the writer's claim.
-        self.0.readers.fetch_sub(1, if cfg!(weakened) { Ordering::Relaxed } else { Ordering::Release });
+        self.0.readers.fetch_sub(1, if cfg!(feature = "weakened") { Ordering::Relaxed } else { Ordering::Release });
     }
 }
 
-#[cfg(all(test, not(loom)))]
+#[cfg(all(test, not(feature = "loom")))]
 mod tests {
     use super::Latest;
     use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! A watcher gets each matching event once and in order, is woken once for each batch, and costs nothing after it is
 //! dropped.
 use super::*;
-use api::object::Uid;
-use api::object::facet::Facet;
-use api::object::key::Key;
-use api::revision::Millis;
-use api::watch_event::EventType;
+use model::object::Uid;
+use model::object::facet::Facet;
+use model::object::key::Key;
+use model::revision::Millis;
+use model::watch_event::EventType;
 use std::sync::atomic::AtomicUsize;
 use std::task::Wake;
 

@@ -1,12 +1,12 @@
 //! Generates random logs over a few keys, so that conditions hold and fail, objects are created, changed and deleted,
 //! and commands are retried.
 #![allow(dead_code, reason = "each test file uses its own part")]
-use api::command::{Change, Command, CommandId, Condition, Entry, Write};
-use api::object::Body;
-use api::object::facet::{Facet, Owner};
-use api::object::key::Key;
-use api::record;
-use api::revision::{Millis, Revision};
+use model::command::{Change, Command, CommandId, Condition, Entry, Write};
+use model::object::Body;
+use model::object::facet::{Facet, Owner};
+use model::object::key::Key;
+use model::record;
+use model::revision::{Millis, Revision};
 use proptest::prelude::*;
 use serde_json::json;
 use store::log::frame::{Frame, Kind};

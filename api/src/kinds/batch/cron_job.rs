@@ -6,12 +6,12 @@ use crate::kinds::batch::job;
 use crate::kinds::core::pod;
 use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::Strategy;
-use crate::revision::Millis;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{go_selector, invalid_each, invalid_formatted, not_negative, one_of, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {

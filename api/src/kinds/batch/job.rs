@@ -9,7 +9,6 @@ use crate::kinds::core::pod;
 use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy};
-use crate::revision::Millis;
 use crate::selector::LabelSelector;
 use crate::table::column::Column;
 use crate::validation::checks::{
@@ -17,6 +16,7 @@ use crate::validation::checks::{
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::revision::Millis;
 use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {

@@ -4,12 +4,12 @@ use crate::kind::Kind;
 use crate::kinds::events::event::CONVERSION;
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{QuotaEvaluator, Strategy};
-use crate::revision::Millis;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{child_path, immutable, invalid_each, number, require_text, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::revision::Millis;
 use serde_json::Value;
 
 pub const STRATEGY: Strategy = Strategy {

@@ -1,16 +1,17 @@
 //! Namespace: a scope for the names of objects.
-use crate::admission::request::{AdmissionRequest, ObjectReader};
+use crate::admission::request::AdmissionRequest;
 use crate::kinds::core::service_account::{self, AUTHORITY};
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy, copy_field};
-use crate::object::key::Key;
 use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{invalid_each, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::object::key::Key;
+use model::object::reader::ObjectReader;
 use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {

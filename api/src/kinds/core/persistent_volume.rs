@@ -6,12 +6,12 @@ use crate::kinds::core::pod;
 use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::Strategy;
-use crate::object::key::Key;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{IMMUTABLE, immutable, members, optional_name, optional_one_of, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::object::key::Key;
 use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {

@@ -1,8 +1,8 @@
 //! NodeRestriction for pods: a node may create only mirror pods that refer to no other object, and update the status
 //! only of its own pods.
-use api::admission::request::ObjectReader;
 use api::kinds::core::pod::references::{self, MIRROR};
 use api::status::Status;
+use model::object::reader::ObjectReader;
 use serde_json::Value;
 
 /// The reason why the node may not create the pod.

@@ -2,8 +2,8 @@
 //! keeps a graph for this; Rutter searches the node's pods in the view.
 use api::kinds::core::persistent_volume::{bound_claim, node_secrets};
 use api::kinds::core::pod::references::{self, is_mirror};
-use api::object::Object;
-use api::object::key::Key;
+use model::object::Object;
+use model::object::key::Key;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;

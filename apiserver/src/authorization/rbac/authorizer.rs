@@ -1,10 +1,10 @@
 //! The RBAC authorizer. It keeps an index of roles and bindings, and updates it incrementally to the caller's view
 //! before each decision.
 use api::authorization::AuthorizationAttributes;
-use api::object::Object;
 use api::rbac::rule::Rule;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES};
 use api::user::UserInfo;
+use model::object::Object;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};

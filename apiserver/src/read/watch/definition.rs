@@ -1,10 +1,10 @@
 //! Detects when a CustomResourceDefinition is changed or deleted. As in Kubernetes, watches of its kind then end.
 use crate::request::resource::ResourceRequest;
 use crate::state::DEFINITIONS;
-use api::object::Object;
-use api::revision::Revision;
-use api::watch_event::{EventType, WatchEvent};
 use consensus::Watch;
+use model::object::Object;
+use model::revision::Revision;
+use model::watch_event::{EventType, WatchEvent};
 use store::watch::WatchFilter;
 
 /// Watches the definition of one kind.

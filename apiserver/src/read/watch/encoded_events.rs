@@ -1,8 +1,8 @@
 //! Caches encoded watch events, so that an event is encoded once for all watchers that use the same format. Each
 //! format's cache is bounded in entries and bytes.
 use crate::limits::{ENCODED_EVENTS_BYTES_MAX, ENCODED_EVENTS_MAX};
-use api::revision::Revision;
 use bytes::Bytes;
+use model::revision::Revision;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 

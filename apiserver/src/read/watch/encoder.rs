@@ -7,10 +7,10 @@ use crate::read::watch::encoded_events::EncodedEvents;
 use crate::request::resource::ResourceRequest;
 use api::codec::protobuf::encode::{self, Encoder};
 use api::kind::Kind;
-use api::object::Object;
-use api::revision::{Millis, Revision};
 use api::status::Status;
 use bytes::Bytes;
+use model::object::Object;
+use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use std::sync::Arc;
 

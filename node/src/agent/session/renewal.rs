@@ -2,7 +2,6 @@
 //! agent joins again once, provided that it was started with an unused token.
 use super::identity::{NodeIdentity, joining_key};
 use crate::limits::{CERTIFICATE_ASK_EVERY, CERTIFICATE_ASK_FIRST};
-use api::revision::Millis;
 use link::authority::Key;
 use link::error::LinkError;
 use link::frame::FrameError;
@@ -12,6 +11,7 @@ use link::quic::Endpoint;
 use link::renewal::node_is_due;
 use link::session::Session;
 use link::token::{Role, Token};
+use model::revision::Millis;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::Mutex;

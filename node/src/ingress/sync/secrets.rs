@@ -5,7 +5,7 @@ use crate::ingress::certificate::TlsCertificate;
 use crate::ingress::config::ProxyConfig;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, RouteTable, TlsSecret};
-use api::revision::Millis;
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! The certificates of simulated peers. Keys are derived from the names, so they are the same in every run.
-use api::revision::Millis;
 use link::authority::{Authority, CertificateSubject, Identity, Key};
 use link::error::LinkError;
 use link::peer::Peer;
 use link::stateless_reset::ResetSecret;
+use model::revision::Millis;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,7 +1,7 @@
 //! Checks cluster DNS on every machine. A Service resolves to its cluster IP, a headless Service to its ready pods, and
 //! the host name of such a pod to the pod's address.
-use api::object::Object;
 use api::parts::{self, Choice, Part};
+use model::object::Object;
 use node::dns::DnsInputs;
 use node::dns::zone::{Lookup, RecordData, Zone};
 use serde_json::Value;

@@ -2,9 +2,9 @@
 use super::dns;
 use super::routes::range_and_address;
 use crate::adapters::services::{SimulatedServices, Source};
-use api::object::Object;
 use api::unstructured::{list, number, text};
 use controllers::cluster_dns::is_slice_of_other_node;
+use model::object::Object;
 use node::network::address::Cidr;
 use node::service_proxy::table::{Host, service_ports};
 use serde_json::Value;

@@ -2,8 +2,8 @@
 //! published for a deleted pod.
 use super::workloads::awaits_reclaim;
 use crate::adapters::volumes::SimulatedVolumes;
-use api::object::uid::Uid;
 use api::volume_binding::objects::VOLUMES;
+use model::object::uid::Uid;
 use node::volume::driver::VolumeDriver as _;
 use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;

@@ -1,6 +1,6 @@
 //! Convergence checks that need only a view: nodes are ready, and workloads have their desired pods.
-use api::object::Object;
-use api::object::uid::Uid;
+use model::object::Object;
+use model::object::uid::Uid;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use store::view::View;

@@ -1,12 +1,12 @@
 //! Fuzzes JSON, YAML and protobuf bodies: decoding, defaulting, validation, storage and printing.
 use api::kind::Kind;
 use api::kinds::registry::KindRegistry;
-use api::object::Uid;
-use api::object::key::Key;
-use api::revision::{Millis, Revision};
 use api::server_side_apply::schema_path::SchemaPath;
 use api::server_side_apply::{self, FieldManager};
 use api::{codec, schema};
+use model::object::Uid;
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
 

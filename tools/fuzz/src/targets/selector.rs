@@ -1,6 +1,6 @@
 //! Fuzzes label and field selectors: parsing, and matching against an object.
-use api::object::key::Key;
 use api::selector::{FieldSelector, LabelSelector};
+use model::object::key::Key;
 use serde_json::{Value, json};
 
 pub fn run(bytes: &[u8]) {

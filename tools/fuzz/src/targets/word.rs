@@ -2,10 +2,10 @@
 //! possible.
 use api::jsonpath;
 use api::quantity::Quantity;
-use api::revision::Millis;
 use api::validation::names;
 use apiserver::request::info;
 use apiserver::request::options::Parameters;
+use model::revision::Millis;
 use serde_json::json;
 
 pub fn run(bytes: &[u8]) {

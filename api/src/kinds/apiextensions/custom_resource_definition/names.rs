@@ -2,7 +2,7 @@
 //! group use (Kubernetes: the naming and establishing controllers).
 use crate::kinds::apiextensions::custom_resource_definition::approval;
 use crate::kinds::conditions::{self, StatusCondition};
-use crate::revision::Millis;
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

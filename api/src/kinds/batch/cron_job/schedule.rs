@@ -1,9 +1,9 @@
 //! Parses a CronJob's schedule (five cron fields or an interval) and finds its previous and next run in a time zone. It
 //! uses a bundled zone database, not the machine's.
 use crate::format::duration;
-use crate::revision::{Millis, civil};
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
+use model::revision::{Millis, civil};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;

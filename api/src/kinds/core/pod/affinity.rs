@@ -1,8 +1,8 @@
 //! Validates a pod's affinity, tolerations, topology spread constraints and node selectors.
-use crate::limits::POD_TOPOLOGY_RULES_MAX;
 use crate::validation::checks::{child_path, invalid_each, items, number, one_of, optional_one_of, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
+use model::limits::POD_TOPOLOGY_RULES_MAX;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -1,10 +1,10 @@
 //! Binds a stored pod to a node without decoding the pod. The scheduler does this thousands of times a second.
 use crate::admission::pod_topology_labels::LABELS;
-use crate::command::{Change, Condition, Write};
-use crate::limits::OBJECT_BYTES_MAX;
-use crate::object::edit::{self, Edit};
-use crate::object::{Object, raw};
-use crate::revision::Millis;
+use model::command::{Change, Condition, Write};
+use model::limits::OBJECT_BYTES_MAX;
+use model::object::edit::{self, Edit};
+use model::object::{Object, raw};
+use model::revision::Millis;
 use std::sync::Arc;
 
 const NODE_NAME: &str = "spec.nodeName";

@@ -2,9 +2,9 @@
 use crate::format::age;
 use crate::kinds::conditions;
 use crate::kinds::core::pod::conditions::{INITIALIZED, POD_READY, POD_SCHEDULED};
-use crate::revision::Millis;
 use crate::table::cells;
 use crate::table::column::Column;
+use model::revision::Millis;
 use serde_json::Value;
 
 pub(crate) const COLUMNS: &[Column] = &[

@@ -1,6 +1,6 @@
 //! The condition types of a pod (Kubernetes: `PodConditionType`).
 use crate::kinds::conditions::{StatusCondition, put, replace};
-use crate::revision::Millis;
+use model::revision::Millis;
 use serde_json::Value;
 
 /// The pod is bound to a node.

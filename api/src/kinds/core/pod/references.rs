@@ -2,7 +2,7 @@
 //!
 //! The node authorizer, the objects sent to a node, admission, the scheduler and storage protection all use these
 //! lists. A name is returned once for each reference.
-use crate::object::key::Key;
+use model::object::key::Key;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,13 +1,14 @@
 //! Allocates the cluster IPs and node ports of Services. Each is recorded by an object of its own, which the Service's
 //! command creates on the condition that it does not exist. So concurrent requests cannot get the same address.
-use crate::admission::request::{AdmissionRequest, ObjectReader};
-use crate::injected_bugs::{Bug, injected};
+use crate::admission::request::AdmissionRequest;
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Allocation;
-use crate::object::key::Key;
 use crate::status::{Cause, Status};
 use crate::validation::invalid::invalid;
 use core::net::Ipv4Addr;
+use model::injected_bugs::{Bug, injected};
+use model::object::key::Key;
+use model::object::reader::ObjectReader;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 use crate::limits::FIELD_PATH_BYTES_MAX;
 
 /// Truncates `text` to the maximum length of a field path.
-pub(crate) fn truncate(mut text: String) -> String {
+pub fn truncate(mut text: String) -> String {
     if text.len() > FIELD_PATH_BYTES_MAX {
         let mut end = FIELD_PATH_BYTES_MAX;
         while !text.is_char_boundary(end) {
@@ -16,7 +16,7 @@ pub(crate) fn truncate(mut text: String) -> String {
 }
 
 /// Appends `.name` to `path`.
-pub(crate) fn member(path: &str, name: &str) -> String {
+pub fn member(path: &str, name: &str) -> String {
     match path {
         "" => truncate(name.to_owned()),
         path if path.len() >= FIELD_PATH_BYTES_MAX => path.to_owned(),
@@ -25,6 +25,6 @@ pub(crate) fn member(path: &str, name: &str) -> String {
 }
 
 /// Appends the index `[at]` to `path`.
-pub(crate) fn item(path: &str, at: usize) -> String {
+pub fn item(path: &str, at: usize) -> String {
     truncate(format!("{path}[{at}]"))
 }

@@ -3,15 +3,16 @@
 //!
 //! It reads tokens, not types: it does not follow a name into a function. A call counts as a comparison if all
 //! functions of that name return `bool`, or if it is listed in `COMPARING`.
+use crate::read;
+use crate::repository::{self, crate_folders, relative};
+use crate::tokens::{Token, tokens};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::Path;
 
 const PLUGIN: &str = "an admission plug-in selects the requests that it applies to, as in Kubernetes";
 const WATCHES: &str = "the controller watches these kinds and maps their changes to its keys";
 const WORKLOAD: &str = "the controller watches these kinds and manages its pods";
 
-/// A file below `crates/`, the kinds that it may compare with, and the reason.
+/// A file, the kinds that it may compare with, and the reason.
 #[rustfmt::skip]
 const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("api/src/admission/default_ingress_class.rs", "Ingress", PLUGIN),
@@ -170,6 +171,8 @@ fn every_form_of_comparison_is_found() {
         r#"use crate::other::RESOURCE; match resource { RESOURCE => 1, _ => 0 }"#,
         r#"use crate::other::RESOURCE as RENAMED; resource == RENAMED"#,
         r#"const ALIAS: &str = other::RESOURCE; resource == ALIAS"#,
+        r#"match resource { core_v1::Pod::RESOURCE => 1, _ => 0 }"#,
+        r#"const OWN: &str = Pod::KIND; fn f() { kind == OWN }"#,
         r#"resource == other::STRATEGY.resource"#,
         r##"let quote = '"'; resource == r#"pods"#"##,
         r#"#[cfg(test)] mod tests; fn f() { resource == "pods" }"#,
@@ -240,47 +243,25 @@ fn is_controller_of(path: &str, kind: &str) -> bool {
     module.is_some_and(|module| module.replace('_', "").eq_ignore_ascii_case(kind))
 }
 
-/// Maps `"Job"`, `"jobs"` and `"jobs.batch"`, with their quotes, to `Job`.
+/// Maps `"Job"`, `"jobs"` and `"jobs.batch"`, with their quotes, and the typed view `Job`, to `Job`.
 fn kinds_by_literal() -> BTreeMap<String, &'static str> {
-    let rows = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/data/kinds.tsv")).lines().skip(1);
+    let rows = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../api/data/kinds.tsv")).lines().skip(1);
     let literals = rows.flat_map(|row| {
         let cells: Vec<&str> = row.split('\t').collect();
         let (group, kind, plural) = (cells[0], cells[2], cells[3]);
-        [kind, plural, &format!("{plural}.{group}")].map(|name| (format!("{name:?}"), kind))
+        [kind, plural, &format!("{plural}.{group}")]
+            .map(|name| (format!("{name:?}"), kind))
+            .into_iter()
+            .chain([(kind.to_owned(), kind)])
     });
     literals.collect()
 }
 
-/// Reads `crates/*/src` without test files, and without the simulator, which tests the cluster.
+/// Reads all production code but the simulator, which tests the cluster.
 fn production_sources() -> Vec<Source> {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let entries = |folder: &Path| fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
-    let mut pending: Vec<_> =
-        entries(&crates).filter(|path| !path.ends_with("simulation")).map(|path| path.join("src")).collect();
-    let mut sources = Vec::new();
-    while let Some(path) = pending.pop() {
-        if path.file_stem().is_some_and(|stem| stem == "tests") {
-            continue;
-        }
-        if path.is_dir() {
-            pending.extend(entries(&path));
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let name = path.strip_prefix(&crates).expect("a path below crates").to_string_lossy();
-            sources.push(Source::parse(&name, &fs::read_to_string(&path).expect("a source file")));
-        }
-    }
-    sources.sort_by(|a, b| a.path.cmp(&b.path));
-    sources
-}
-
-struct Token {
-    /// A string literal keeps its quotes.
-    text: String,
-    line: usize,
-    /// The index of the opening bracket around the token.
-    parent: Option<usize>,
-    /// For an opening bracket, the index of the closing one.
-    end: usize,
+    let folders = crate_folders().into_iter().filter(|folder| folder != "simulation");
+    let paths = folders.flat_map(|folder| repository::production_sources(&folder));
+    paths.map(|path| Source::parse(&relative(&path), &read(&path))).collect()
 }
 
 /// The tokens of one file, without comments and `#[cfg(test)]` items.
@@ -292,34 +273,8 @@ struct Source {
 }
 
 impl Source {
-    fn parse(path: &str, mut code: &str) -> Self {
-        let mut source = Self { path: path.to_owned(), tokens: Vec::new(), definitions: BTreeMap::new() };
-        let (mut line, mut open, mut test_item) = (1, Vec::<usize>::new(), None);
-        while !code.is_empty() {
-            let at = source.tokens.len();
-            if code.starts_with("#[cfg(test)]") {
-                test_item.get_or_insert((at, open.len()));
-            }
-            let (text, rest) = code.split_at(token_length(code));
-            code = rest;
-            line += text.matches('\n').count();
-            if text.trim().is_empty() || text.starts_with("//") {
-                continue;
-            }
-            if matches!(text, ")" | "]" | "}") {
-                source.tokens[open.pop().expect("brackets are balanced")].end = at;
-            }
-            let text = if text.contains('"') { text.trim_matches(['b', 'r', '#']) } else { text };
-            source.tokens.push(Token { text: text.to_owned(), line, parent: open.last().copied(), end: at });
-            if matches!(text, "(" | "[" | "{") {
-                open.push(at);
-            }
-            if let Some((start, _)) =
-                test_item.take_if(|(_, depth)| matches!(text, ";" | "}" | ",") && *depth == open.len())
-            {
-                source.tokens.truncate(start);
-            }
-        }
+    fn parse(path: &str, code: &str) -> Self {
+        let mut source = Self { path: path.to_owned(), tokens: tokens(code), definitions: BTreeMap::new() };
         source.definitions = (0..source.tokens.len()).filter_map(|at| source.definition(at)).collect();
         source
     }
@@ -355,11 +310,15 @@ impl Source {
         Some(self.text(start, -2))
     }
 
-    /// Returns the string literal that the token is or names.
+    /// Returns the string literal that the token is or names, or `Pod` for `Pod::RESOURCE`.
     fn literal<'a>(&'a self, at: usize, sources: &'a [Self]) -> Option<&'a str> {
         let name = self.text(at, 0);
         if name.starts_with('"') {
             return Some(name);
+        }
+        let view = self.qualifier(at).filter(|view| *view != "Self" && view.starts_with(char::is_uppercase));
+        if view.is_some() && matches!(name, "RESOURCE" | "KIND") {
+            return view;
         }
         if matches!(self.text(at, -1), "." | "let") {
             return None;
@@ -434,30 +393,4 @@ impl Source {
 
 fn is_constant(name: &str) -> bool {
     name.starts_with(char::is_uppercase) && !name.contains(char::is_lowercase)
-}
-
-/// Returns the length of the token, comment or white space at the start of `code`.
-fn token_length(code: &str) -> usize {
-    let word = code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len());
-    let after_hashes = code[word..].trim_start_matches('#');
-    let first = code.chars().next().expect("the code is not empty");
-    if matches!(&code[..word], "r" | "br") && after_hashes.starts_with('"') {
-        let quote = code.len() - after_hashes.len();
-        let closing = format!("\"{}", &code[word..quote]);
-        quote + 1 + after_hashes[1..].find(&closing).expect("the raw string ends") + closing.len()
-    } else if first == '"' || code.starts_with("'\\") || first == '\'' && code.chars().nth(2) == Some('\'') {
-        let mut escaped = false;
-        let closing = code[1..].find(|c| {
-            let closes = c == first && !escaped;
-            escaped = c == '\\' && !escaped;
-            closes
-        });
-        closing.expect("the literal ends") + 2
-    } else if code.starts_with("//") {
-        code.find('\n').unwrap_or(code.len())
-    } else if ["==", "!=", "=>", "::", "||"].iter().any(|operator| code.starts_with(operator)) {
-        2
-    } else {
-        word.max(first.len_utf8())
-    }
 }

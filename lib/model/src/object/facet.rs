@@ -34,7 +34,8 @@ pub struct Owner {
 
 impl Facet {
     /// Reads the parts that all kinds have. `kinds::facet` adds fields and amounts.
-    pub(crate) fn from_metadata(meta: &Value) -> Self {
+    #[must_use]
+    pub fn from_metadata(meta: &Value) -> Self {
         Self {
             labels: labels(&meta["labels"]),
             owners: meta["ownerReferences"].as_array().into_iter().flatten().filter_map(owner).collect(),
@@ -94,6 +95,3 @@ fn owner(reference: &Value) -> Option<Owner> {
         name: text("name"),
     })
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,6 +1,6 @@
 //! A decoded JSON or YAML document and its duplicate fields. The last duplicate wins.
+use crate::field_path::truncate;
 use crate::limits::STRICT_ERRORS_MAX;
-use crate::validation::path::truncate;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};

@@ -4,10 +4,10 @@ use crate::limits::JSON_DEPTH_MAX;
 use serde_json::Value;
 
 /// The deepest nesting that the JSON parser accepts.
-pub(crate) const LEVELS_MAX: usize = JSON_DEPTH_MAX - 1;
+pub const LEVELS_MAX: usize = JSON_DEPTH_MAX - 1;
 
 /// Returns the depth of `value` and the total number of values in it.
-pub(crate) fn measure(value: &Value) -> (usize, usize) {
+pub fn measure(value: &Value) -> (usize, usize) {
     let children = |inner: &mut dyn Iterator<Item = &Value>| {
         inner.map(measure).fold((1, 1), |(levels, count), (inner, more)| (levels.max(inner + 1), count + more))
     };
@@ -19,7 +19,7 @@ pub(crate) fn measure(value: &Value) -> (usize, usize) {
 }
 
 /// Whether `value` is shallow enough to be parsed again after printing. The recursion stops at the limit.
-pub(crate) fn readable(value: &Value) -> bool {
+pub fn readable(value: &Value) -> bool {
     within(value, LEVELS_MAX)
 }
 
@@ -39,7 +39,7 @@ mod tests {
     fn readable_is_what_the_reader_reads() {
         for levels in [0, 1, LEVELS_MAX, LEVELS_MAX + 1, 600] {
             let value = (0..levels).fold(Value::Null, |value, _| Value::Array(vec![value]));
-            let reads = crate::codec::json::value(value.to_string().as_bytes()).is_some();
+            let reads = crate::json::value(value.to_string().as_bytes()).is_some();
             assert_eq!((readable(&value), measure(&value)), (reads, (levels, levels + 1)), "{levels}");
         }
     }

@@ -54,7 +54,7 @@ fn nonsense_gives_an_empty_facet_and_no_panic() {
         json!({"metadata": 5}),
         json!({"metadata": {"labels": [1], "ownerReferences": [{"uid": "x"}]}}),
     ] {
-        assert_eq!(facet("configmaps", &value), super::Facet::default());
+        assert_eq!(facet("configmaps", &value), model::object::facet::Facet::default());
     }
     let pod = json!({"spec": {"containers": [{"resources": {"requests": {"cpu": "many", "memory": []}}}, 7]}});
     assert_eq!(facet("pods", &pod).amount("cpu"), 0);

@@ -3,6 +3,7 @@ pub mod edit;
 pub mod facet;
 pub mod key;
 pub mod raw;
+pub mod reader;
 pub mod uid;
 
 use crate::object::facet::Facet;
@@ -78,7 +79,7 @@ impl std::fmt::Display for BodyError {
                 write!(f, "an object may have at most {} bytes, but has {size}", crate::limits::OBJECT_BYTES_MAX)
             }
             Self::TooDeep => {
-                write!(f, "the object is nested deeper than {} levels", crate::codec::depth::LEVELS_MAX)
+                write!(f, "the object is nested deeper than {} levels", crate::json::depth::LEVELS_MAX)
             }
         }
     }
@@ -97,7 +98,7 @@ impl Body {
         let meta = top.get("metadata").and_then(Value::as_object).ok_or(BodyError::NotAnObject)?;
         let text_of = |name: &str| top.get(name).and_then(Value::as_str).ok_or(BodyError::NoKind);
         let name = meta.get("name").filter(|name| name.is_string()).ok_or(BodyError::NoName)?;
-        if !crate::codec::depth::readable(value) {
+        if !crate::json::depth::readable(value) {
             return Err(BodyError::TooDeep);
         }
         let mut text = Vec::with_capacity(1_024);
@@ -159,13 +160,13 @@ impl Object {
     /// Decodes the object. Stored objects come from `Body::new` and are valid JSON; corrupt bytes give null.
     #[must_use]
     pub fn value(&self) -> Value {
-        crate::codec::json::value(&self.bytes).unwrap_or(Value::Null)
+        crate::json::value(&self.bytes).unwrap_or(Value::Null)
     }
 
     /// Decodes only the field at `path`, which is many times faster than `value`. A missing field gives null.
     #[must_use]
     pub fn value_at(&self, path: &[&str]) -> Value {
-        raw::get(&self.bytes, path).and_then(crate::codec::json::value).unwrap_or(Value::Null)
+        raw::get(&self.bytes, path).and_then(crate::json::value).unwrap_or(Value::Null)
     }
 
     /// Whether `text` occurs in the JSON of the field at `path`. It tells quickly that decoding is not needed.
@@ -246,7 +247,7 @@ mod tests {
     }
     #[test]
     fn what_could_not_be_read_back_is_no_object() {
-        const LEVELS: usize = crate::codec::depth::LEVELS_MAX - 1;
+        const LEVELS: usize = crate::json::depth::LEVELS_MAX - 1;
         let nested = |levels| (0..levels).fold(json!(1), |value, _| json!([value]));
         let value = |levels| json!({"kind": "Boat", "apiVersion": "rutter.dev/v1", "metadata": {"name": "x"}, "spec": nested(levels)});
         let body = Body::new(&value(LEVELS), Facet::default()).expect("as deep as can be");

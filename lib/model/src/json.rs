@@ -1,0 +1,25 @@
+//! Parses JSON that nests deeper than `serde_json` allows, up to a limit.
+pub mod depth;
+pub mod parsed;
+
+use crate::limits::JSON_DEPTH_MAX;
+use parsed::{DocumentSeed, Parsed};
+use serde::de::DeserializeSeed as _;
+use serde_json::Value;
+
+/// Parses JSON that Rutter wrote, which may nest deeper than `serde_json` allows. Returns `None` if it is invalid.
+#[must_use]
+pub fn value(bytes: &[u8]) -> Option<Value> {
+    serde_json::from_slice(bytes).ok().or_else(|| parse_nested(bytes).ok().map(|parsed| parsed.value))
+}
+
+/// Parses one JSON value, and lists its duplicate fields.
+///
+/// # Errors
+/// If `bytes` are not one JSON value, or nest too deeply.
+pub fn parse_nested(bytes: &[u8]) -> Result<Parsed, serde_json::Error> {
+    let mut deserializer = serde_json::Deserializer::from_slice(bytes);
+    let parsed = DocumentSeed { levels: JSON_DEPTH_MAX - 1 }.deserialize(&mut deserializer)?;
+    deserializer.end()?;
+    Ok(parsed)
+}

@@ -1,0 +1,14 @@
+//! The data that the log holds: objects, commands, records, revisions and watch events. This crate knows no kind, so a
+//! change of a kind does not rebuild store, consensus or link. It uses no clock, random numbers or I/O.
+pub mod command;
+pub mod decision;
+pub mod field_path;
+pub mod injected_bugs;
+pub mod json;
+pub mod limits;
+pub mod object;
+pub mod record;
+pub mod reserved_names;
+pub mod revision;
+pub mod usage;
+pub mod watch_event;

@@ -1,0 +1,214 @@
+//! Crates import only lower layers, pure crates stay pure, and each dependency has a reason.
+use crate::repository::{assert_none, code_lines, code_of, crate_folders, crate_sources, names, relative, sources};
+use crate::{read, root};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// The folder of each crate, and the lower crates that it may import.
+const MAY_IMPORT: &[(&str, &str)] = &[
+    ("lib/model", ""),
+    ("lib/rt", ""),
+    ("lib/link", "model rt"),
+    ("api", "model"),
+    ("store", "model"),
+    ("consensus", "model rt store link"),
+    ("scheduler", "model api store"),
+    ("controllers", "model api store"),
+    ("node", "model api rt link"),
+    ("apiserver", "model api rt store consensus"),
+    ("control", "model api rt store link consensus apiserver scheduler controllers"),
+    ("simulation", "model api rt store link consensus apiserver control node scheduler controllers"),
+    ("cli", "model api rt store link control node simulation"),
+];
+
+/// Libraries without I/O that every pure crate may use.
+const PURE_LIBRARIES: [&str; 4] = ["base64", "ipnet", "percent-encoding", "thiserror"];
+
+/// The libraries that each pure crate may use. None of them reads a clock, a random number, a file or a socket.
+const PURE_CRATES: [(&str, &[&str]); 5] = [
+    ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "jiff"]),
+    (
+        "api",
+        &["serde", "serde_json", "serde-saphyr", "json-patch", "regex", "rkyv", "prost", "bytes", "blake3", "jiff"],
+    ),
+    ("store", &["bytes", "blake3", "crc32c", "imbl", "rkyv", "serde", "serde_json", "tracing", "rocksdb", "loom"]),
+    ("scheduler", &["serde", "serde_json", "blake3"]),
+    ("controllers", &["serde", "serde_json", "blake3"]),
+];
+
+/// Each library that does I/O, and the one crate that imports it.
+const LIBRARY_OWNERS: [(&str, &[&str]); 8] = [
+    ("openraft", &["consensus"]),
+    ("rocksdb", &["store"]),
+    ("quinn", &["lib/link"]),
+    ("libcontainer", &["node"]),
+    ("rtnetlink", &["node"]),
+    ("tonic", &["node"]),
+    ("dashmap", &["apiserver"]),
+    ("loom", &["store"]),
+];
+
+/// The dependencies of a crate: `[dependencies]` and its target and optional forms; not `[dev-dependencies]`.
+fn dependencies(name: &str) -> BTreeSet<String> {
+    let manifest = root().join(name).join("Cargo.toml");
+    dependency_lines(&manifest, false).into_iter().map(|(name, _)| name).collect()
+}
+
+/// Each line of a manifest's section of dependencies: the name, and the line.
+fn dependency_lines(manifest: &Path, dev: bool) -> Vec<(String, String)> {
+    let mut section = String::new();
+    let mut found = Vec::new();
+    for line in read(manifest).lines() {
+        let line = line.trim();
+        if line.starts_with('[') {
+            section = line.trim_matches(['[', ']']).to_owned();
+        } else if section.ends_with("dependencies")
+            && (dev || !section.ends_with("dev-dependencies"))
+            && !line.starts_with('#')
+        {
+            if let Some(end) = line.find(['.', '=', ' ']) {
+                found.push((line[..end].to_owned(), line.to_owned()));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn pure_crates_do_no_io() {
+    for (name, may) in PURE_CRATES {
+        for dependency in dependencies(name) {
+            let ours = folder_of(&dependency).is_some();
+            assert!(
+                ours || may.contains(&dependency.as_str()) || PURE_LIBRARIES.contains(&dependency.as_str()),
+                "{name} is pure: it must not depend on {dependency}"
+            );
+        }
+        for path in sources(&root().join(name).join("src")) {
+            // The disk's contract test needs real threads.
+            let allowed = name == "store"
+                && (path.ends_with("disk/real.rs") || path.ends_with("disk/contract_tests.rs"))
+                || path.ends_with("tests.rs")
+                || path.components().any(|c| c.as_os_str() == "checkpoint");
+            for banned in ["std::fs", "std::net", "std::process", "std::env", "std::thread"] {
+                let code = code_of(&read(&path));
+                assert!(allowed || !code.contains(banned), "{}: a pure crate must not use {banned}", path.display());
+            }
+        }
+    }
+}
+
+#[test]
+fn every_dependency_has_a_reason_and_is_used() {
+    let all = dependency_lines(&root().join("Cargo.toml"), true);
+    let mut unused: BTreeSet<String> = all.iter().map(|(name, _)| name.clone()).collect();
+    for (name, line) in &all {
+        let reason = line.split_once(" # ").map(|(_, reason)| reason.trim());
+        assert!(
+            line.contains("path = ") || reason.is_some_and(|reason| !reason.is_empty()),
+            "{name}: add a comment with the reason for this dependency ({line})"
+        );
+    }
+    for (name, _) in MAY_IMPORT.iter().copied() {
+        let home = root().join(name);
+        let code: String = crate_sources(name).iter().map(|path| read(path)).collect();
+        for (dependency, _) in dependency_lines(&home.join("Cargo.toml"), true) {
+            let word = dependency.replace('-', "_");
+            assert!(names(&code, &word), "{name} depends on {dependency} and never names it");
+            unused.remove(&dependency);
+        }
+    }
+    assert!(unused.is_empty(), "no crate depends on {unused:?}");
+}
+
+#[test]
+fn each_io_library_has_one_crate() {
+    for (tool, owners) in LIBRARY_OWNERS {
+        for (name, _) in MAY_IMPORT.iter().copied() {
+            assert!(
+                !dependencies(name).contains(tool) || owners.contains(&name),
+                "{tool} belongs to {owners:?}, not {name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn pure_crates_have_no_global_mutable_state() {
+    let mutable =
+        |line: &str| ["Mutex", "RwLock", "Atomic", "Cell", "static mut "].iter().any(|word| line.contains(word));
+    let global = |line: &str| line.split_whitespace().take(2).any(|word| word == "static");
+    let mut found = code_lines(&PURE_CRATES.map(|(name, _)| name), |line| {
+        line.contains("thread_local!") || global(line) && mutable(line)
+    });
+    // Release builds do not compile this state.
+    found.retain(|place| !place.starts_with("lib/model/src/injected_bugs.rs"));
+    assert_none(&found, "let the caller own this state and pass it in");
+}
+
+#[test]
+fn shared_knowledge_has_one_implementation() {
+    let references = code_lines(&["apiserver", "control", "controllers", "scheduler"], |line| {
+        ["imagePullSecrets", "secretKeyRef", "configMapKeyRef"].iter().any(|field| line.contains(field))
+    });
+    assert_none(&references, "use api::kinds::core::pod::references");
+    let mut folds = code_lines(&["store", "consensus", "control", "cli"], |line| {
+        line.contains("apply::") && names(line.split_once("apply::").unwrap_or_default().1, "apply")
+    });
+    // This benchmark builds a state from commands that are in no log.
+    folds.retain(|place| !place.starts_with("cli/src/bench/"));
+    assert_none(&folds, "use store::apply::apply_entry");
+}
+
+/// The most modules that a crate's `lib.rs` may declare. Put a new module into the folder of its subject.
+const MODULES_MAX: [(&str, usize); 6] =
+    [("api", 40), ("apiserver", 20), ("consensus", 15), ("simulation", 16), ("control", 24), ("scheduler", 14)];
+
+#[test]
+fn crates_have_few_top_level_modules() {
+    for (name, most) in MODULES_MAX {
+        let lib = read(&root().join(name).join("src/lib.rs"));
+        let modules = lib.lines().filter(|line| names(line, "mod") && line.ends_with(';')).count();
+        assert!(modules <= most, "{name} declares {modules} modules, at most {most}");
+    }
+}
+
+#[test]
+fn no_two_types_of_a_crate_have_the_same_name() {
+    let mut found = Vec::new();
+    for (name, _) in MAY_IMPORT.iter().copied() {
+        let mut files: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for path in sources(&root().join(name).join("src")) {
+            for line in code_of(&read(&path)).lines().filter(|line| !line.starts_with(' ')) {
+                let mut words = line.split([' ', '<', ';', ':']).skip_while(|word| word.starts_with("pub"));
+                if let (Some("struct" | "enum" | "trait"), Some(rest)) = (words.next(), words.next())
+                    && !relative(&path).contains("tests")
+                {
+                    let type_name = rest.split('(').next().unwrap_or(rest);
+                    files.entry(type_name.to_owned()).or_default().insert(relative(&path));
+                }
+            }
+        }
+        found.extend(
+            files.iter().filter(|(_, files)| files.len() > 1).map(|(name, files)| format!("{name}: {files:?}")),
+        );
+    }
+    assert_none(&found, "a search for a type's name must find one definition");
+}
+
+/// Returns the folder of one of Rutter's crates, given its name in `Cargo.toml`.
+fn folder_of(dependency: &str) -> Option<&'static str> {
+    let mut folders = MAY_IMPORT.iter().map(|(folder, _)| *folder);
+    folders.find(|folder| folder.trim_start_matches("lib/").replace('/', "-") == dependency)
+}
+
+#[test]
+fn crates_import_only_lower_layers() {
+    let listed: BTreeSet<String> = MAY_IMPORT.iter().map(|(folder, _)| (*folder).to_owned()).collect();
+    assert_eq!(BTreeSet::from_iter(crate_folders()), listed, "the crates and MAY_IMPORT differ");
+    for (folder, allowed) in MAY_IMPORT {
+        for dependency in dependencies(folder).iter().filter(|name| folder_of(name).is_some()) {
+            assert!(allowed.split(' ').any(|name| name == dependency), "{folder} must not import {dependency}");
+        }
+    }
+}
